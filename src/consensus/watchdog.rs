@@ -35,7 +35,7 @@ struct WatchdogState {
     proposed: Option<(Instant, Duration)>,
     rests_until: Option<Instant>,
     has_sick_disk: bool,
-    /// Whether this node is still the leader although its leadership transfer has timed out.
+    /// Whether this node has tried to transfer the leadership, but is still the primary after the transfer's timeout.
     is_deposed: bool,
 }
 

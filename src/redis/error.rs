@@ -48,9 +48,9 @@ pub(crate) enum ErrorScope {
     Command,
     /// The node refuses the batch, and writes nothing of it. This can happen in the middle of a command.
     Batch,
-    /// Like `Batch`, where the reason is that this node takes no writes. Another node might take them.
+    /// The node refuses the whole batch, and writes nothing of it, because it takes no writes. Another node might take them.
     Unwritable,
-    /// Like `Batch`, where the reason is that this node's disk or caches are full.
+    /// The node refuses the whole batch, and writes nothing of it, because its disk or its caches are full.
     NoSpace,
     /// The batch may or may not have been written.
     OutcomeUnknown,
@@ -60,7 +60,8 @@ pub(crate) enum ErrorScope {
     Deadline,
     /// The batch has not run, because the connection is closing.
     Abandoned,
-    /// The steps may have run at a primary that has not answered. The connection ends without a reply.
+    /// The commands were sent to a primary that has not answered, so they may or may not have run. The node closes the client's
+    /// connection without a reply.
     InDoubt,
 }
 
@@ -91,7 +92,8 @@ impl CommandError {
         self
     }
 
-    /// Names the database of the command that a limit has refused, unless it is named already.
+    /// If the error is a refusal by a limit, records the refused command's database in it. Keeps a database that is already
+    /// recorded.
     pub(crate) fn in_database(mut self, database: usize) -> Self {
         if let Some(limit) = &mut self.limit {
             limit.database.get_or_insert(database);

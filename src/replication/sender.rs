@@ -40,13 +40,13 @@ pub(super) struct Sender {
     under_way: VecDeque<OpenPush>,
     handle: NodeHandle,
     observer: Arc<dyn Observer>,
-    /// The current size limit of a push or a chunk. It is halved after a push has stalled: if the size was the reason, every push
-    /// of that size would stall.
+    /// The current size limit of a push, or of a chunk of a state transfer. It is halved when a push times out without progress. If
+    /// the push's size was the cause, every further push of that size would time out, too.
     limit: BatchLimit,
     /// The state transfer to the peer, if any.
     transfer: Option<TransferSender>,
     pace: TransferPace,
-    /// An op that is too large for the peer's settings. The peer gets a state transfer instead.
+    /// An op that exceeds the peer's configured size limits. The peer gets a state transfer instead of that op.
     oversized: Option<Dot>,
     /// Counts the memory of large push bodies, so that a large write waits until that memory is free. A push itself never waits
     /// for this budget, because two nodes could then wait for each other.
@@ -156,7 +156,7 @@ impl Sender {
         } else if transfer.is_some_and(|transfer| transfer.is_stuck(self.transport.options.stuck_timeout)) {
             self.give_up("the transfer made no progress for too long");
         } else if !order.state && transfer.is_some_and(|transfer| self.is_over(transfer, &order)) {
-            // End the transfer now, because its pin keeps the log from being trimmed.
+            // End the state transfer now, because the log can't be trimmed past the transfer's snapshot while it lasts.
             self.give_up("the transfer is not needed any more");
         }
         match order.push.to {
@@ -169,7 +169,7 @@ impl Sender {
         }
     }
 
-    /// Whether the peer no longer needs the state transfer. That includes the case that another node has supplied the state.
+    /// Whether the peer no longer needs the state transfer, for example because another node has sent it all keys.
     fn is_over(&self, transfer: &TransferSender, order: &SendOrder) -> bool {
         let gets_ops = !order.probe && !order.ops.is_empty();
         let view = self.handle.view();
@@ -191,7 +191,8 @@ impl Sender {
         is_turn
     }
 
-    /// Begins a push, with or without ops. If a chunk may not be sent yet, a push without ops goes instead.
+    /// Begins a push, with or without ops. If `order` asks for a chunk of a state transfer, which can't be sent yet, the push has no
+    /// ops.
     async fn push(&mut self, order: SendOrder) {
         let SendOrder { push, ops: wanted, probe, state, .. } = order;
         let expected = push.to;
@@ -215,7 +216,7 @@ impl Sender {
         self.under_way.push_back(OpenPush { expected, wanted, carried, bytes, _memory: memory, span, exchange });
     }
 
-    /// Sends the next chunk of this node's state.
+    /// Sends the next chunk of the state transfer to `peer`.
     async fn chunk(&mut self, peer: NodeId, order: SendOrder) {
         let span = self.transfer.as_ref().map_or_else(|| state_transfer::span(peer), |transfer| transfer.span.clone());
         let outcome = self.try_chunk(peer, order.push, &span).instrument(span.clone()).await;
@@ -301,7 +302,7 @@ impl Sender {
         Ok(())
     }
 
-    /// Ends the transfer before the peer has the whole state.
+    /// Abandons the state transfer, and logs the reason.
     fn give_up(&mut self, why: &str) {
         let Some(transfer) = &self.transfer else { return };
         let TransferProgress { peer, keys, bytes, .. } = transfer.progress;

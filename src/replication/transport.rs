@@ -52,8 +52,8 @@ pub(super) struct Transport {
     calls: PeerCalls,
     compression: Mutex<CompressionChoice>,
     traffic: Arc<PeerTraffic>,
-    /// The connection pool, and the TLS settings it was made with. It is dropped after every failure: a partition sends no TCP
-    /// reset, and another node may have the address by now.
+    /// The connection pool, and the TLS settings it was made with. The pool is dropped after every failure, because its connections
+    /// may be dead: a partition sends no TCP reset, and the peer's address may belong to another node by now.
     client: Mutex<Option<(Client, Arc<ClientConfig>)>>,
 }
 
@@ -90,7 +90,7 @@ impl Transport {
         repeat_after_freeze(|| self.exchange(CALL, body.clone(), stall_timeout, message::decode_answer)).await
     }
 
-    /// Sends one chunk of a state and waits for its response.
+    /// Sends one chunk of a state transfer, and waits for its response.
     pub(super) async fn chunk(&self, body: Bytes, is_last: bool) -> Result<ChunkAnswer, PushFailure> {
         let stall_timeout = if is_last { INSTALL_TIMEOUT } else { self.options.progress_timeout };
         self.exchange(TRANSFER_CALL, body.into(), stall_timeout, state_transfer::decode_answer).await
@@ -114,7 +114,7 @@ impl Transport {
         request.to.is_none_or(|to| to == report.node).then_some(report)
     }
 
-    /// Fails if the exchange makes no progress for `stall_timeout`.
+    /// Sends a request to the peer, and decodes its response. Fails if the call makes no progress for `stall_timeout`.
     async fn exchange<T>(
         &self,
         path: &str,
@@ -154,7 +154,7 @@ impl Transport {
         tokio::task::spawn_blocking(move || compress(&plain)).await.ok().flatten().unwrap_or(body)
     }
 
-    /// Drops the connections, because after a failure another process may have the address.
+    /// Closes the pooled connections. After a failure, the peer's address may belong to another process.
     fn forget_peer(&self) {
         *self.client.lock() = None;
     }

@@ -10,8 +10,8 @@ use std::time::Duration;
 use tokio::sync::{Notify, watch};
 use tokio::time::{sleep, timeout};
 
-/// One report for each task or thread that has ended. This is a global, because a panic on any thread must reach `main`, and a
-/// process runs only one node.
+/// One failure message for each background task or thread that has ended. This is a global, because a panic on any thread must reach
+/// `main`, and a process runs only one node.
 static ENDS: LazyLock<watch::Sender<Vec<String>>> = LazyLock::new(watch::Sender::default);
 
 /// A task that works in rounds for as long as the node runs.

@@ -82,8 +82,8 @@ pub(crate) fn is_inviter_lost(reports: &VoterReports<'_>, inviter: VoterId, grou
 /// that has lost its quorum permanently. The set is fixed when the wait begins. If the peers' later reports added to it, the node
 /// would wait for ever while clients keep writing.
 pub(crate) struct AwaitedOps {
-    /// The voters that reported these ops. If this list changes, the node computes the awaited ops again. A node with a new voter
-    /// id may have lost its disk, and the ops that it had reported might then never arrive.
+    /// The voters whose reports make up `vector`. If this list changes, the node computes `vector` again: a node with a new voter id
+    /// may have lost its disk, so the ops that it had reported might never arrive.
     voters: Vec<VoterId>,
     pub(crate) vector: VersionVector,
 }

@@ -33,7 +33,7 @@ const DEFAULT_WAIT: Duration = Duration::from_secs(2);
 /// Why a request can be rejected because of its causal session.
 pub(super) const REFUSALS: &[Kind] = &[Kind::BadContext, Kind::ContextNotReached, Kind::CatchingUp];
 
-/// The causal session of a request: its causal context, and how long it may wait.
+/// What a request asks for to get causal consistency: the client's causal context, and how long the request may wait.
 #[derive(Clone)]
 pub(super) struct RequestSession {
     /// The ops that the client has seen; `None` without the header `Causal-Context`.
@@ -181,7 +181,7 @@ fn seconds(text: &str) -> Option<Duration> {
     Some(Duration::try_from_secs_f64(seconds).unwrap_or(Duration::MAX))
 }
 
-/// The causal context of a state, encoded as text and as a header value.
+/// The causal context that stands for a version vector, encoded as text and as a header value.
 pub(super) struct StateContext {
     vector: VersionVector,
     pub(super) text: String,
@@ -196,8 +196,8 @@ impl StateContext {
     }
 }
 
-/// Caches the encoded context of the current state. All reads until the next commit return the same context, so it is encoded
-/// once.
+/// Caches the encoded causal context of the node's current version vector. All reads until the next commit return the same context,
+/// so it is encoded once.
 pub(super) struct StateContexts(ArcSwap<StateContext>);
 
 impl StateContexts {
@@ -205,7 +205,7 @@ impl StateContexts {
         Self(ArcSwap::from_pointee(StateContext::of(&VersionVector::new())))
     }
 
-    /// Returns the context of the state at `vector`.
+    /// Returns the encoded causal context for `vector`. Encodes it only if `vector` differs from that of the last call.
     pub(super) fn of(&self, vector: &VersionVector) -> Arc<StateContext> {
         let last = self.0.load();
         if last.vector == *vector {

@@ -64,8 +64,8 @@ impl Endings {
         }
     }
 
-    /// Estimates how many bytes belong to expired keys. `bytes` is the total size of the caches. Also merges all expired groups
-    /// into one, which keeps the number of groups small.
+    /// Estimates how many bytes belong to expired keys. `bytes` is the total size of the caches. Also merges the totals of all past
+    /// expiry times into one, which keeps the map `by_end` small.
     pub(super) fn expired_bytes(&mut self, now: WallMs, bytes: u64) -> u64 {
         let mut expired = KeySizes::default();
         while let Some(first) = self.by_end.first_entry().filter(|first| *first.key() <= now) {

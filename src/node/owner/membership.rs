@@ -19,7 +19,7 @@ impl StoredMembership {
         Self { is_loading: disk.is_loading(), cluster_id: disk.cluster_id(), new_id }
     }
 
-    /// Returns what to store, if the view has changed since the last call.
+    /// Returns the next change to store in the identity file, if any: a new cluster id, or that the node has finished loading.
     pub(crate) fn take_change(&mut self, view: &View) -> Option<IdentityChange> {
         let wanted = view.cluster_id.or(view.makes_cluster_id.then_some(self.new_id));
         if let Some(id) = wanted.filter(|_| wanted != self.cluster_id) {

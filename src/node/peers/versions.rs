@@ -166,7 +166,7 @@ impl PeerVersions {
         self.logged = warnings;
     }
 
-    /// Returns the versions if they changed since the last call.
+    /// Returns the peers' protocol versions if they have changed since the last call.
     pub(crate) fn take_changed(&mut self) -> Option<KnownVersions> {
         (!std::mem::replace(&mut self.is_stored, true)).then(|| self.known.clone())
     }

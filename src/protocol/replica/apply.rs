@@ -62,8 +62,8 @@ impl KeptBytes {
         }
     }
 
-    /// Fails if the scan already exceeds the memory limit. Each member of a sorted set whose score the delete may change counts as
-    /// `RECORD_BYTES`.
+    /// Fails if the scan for a bulk delete already exceeds the memory limit. Each member of a sorted set whose score the delete may
+    /// change counts as `RECORD_BYTES`.
     pub(super) fn check(mut self, scan: &DeleteScan) -> Result<(), ApplyError> {
         self.take(&scan.key, scan.rescored.len() * RECORD_BYTES)
     }

@@ -37,12 +37,12 @@ pub struct TwoPrimaries {
     pub writes: u64,
     /// The nodes that wrote the concurrent ops, on any side of the partition. The id of the consensus group is left out.
     pub nodes: BTreeSet<NodeId>,
-    /// A few examples: the first keys that the counted ops wrote, as the store names them.
+    /// A few examples: the first keys that the concurrent ops wrote, as the store names them.
     pub keys: Vec<String>,
     /// When the first and the last of the counted ops were written, by their writers' clocks.
     pub first_written: WallMs,
     pub last_written: WallMs,
-    /// When the node last counted an op.
+    /// When this node last detected a concurrent ordered op.
     pub noticed: WallMs,
 }
 

@@ -116,7 +116,7 @@ impl Announcer {
         leaves_nearest || leaves_primary || is_due
     }
 
-    /// Updates `referrers`. Returns whether some peer has stopped giving this node's address to Sentinel clients.
+    /// Updates which peers may give this node's address to Sentinel clients. Returns whether some peer has stopped doing so.
     fn update_referrers(&mut self, view: &RoleView) -> bool {
         let mut has_lost_one = false;
         for (peer, refers) in view.peers.iter().zip(&mut self.referrers) {
@@ -125,8 +125,8 @@ impl Announcer {
                 // While this node claims the role of primary, any peer may follow it, even one that has not reported so.
                 _ if view.own.claims() => true,
                 PeerRole::Answered { report, .. } => {
-                    // A peer that has lost its primary may yet begin to follow this node: an old report, in which this node still
-                    // claimed the role, may reach that peer late.
+                    // A peer that has lost its primary may yet begin to follow this node. The peer may still receive a delayed
+                    // report in which this node claimed to be the primary.
                     let is_undecided = report.primary.is_none() && report.last_primary.is_some();
                     report.named() == Some(view.own.node) || (has_referred && is_undecided)
                 }

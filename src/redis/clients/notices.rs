@@ -39,8 +39,8 @@ impl Notice {
     }
 }
 
-/// Encodes notices for a connection's current session. The session's token may have changed since the notices were
-/// queued.
+/// Encodes notices according to the connection's current state (`session`). The connection's token may have changed since the
+/// notices were queued.
 pub(crate) fn encode(notices: Vec<Notice>, session: &ClientSession) -> Vec<u8> {
     let mut to = ReplyBuffer::new();
     for notice in notices {

@@ -49,8 +49,8 @@ impl ParkedPermit {
     }
 }
 
-/// Runs the batch on the next tentative entry, and returns when that entry is applied. If the entry carries the replies, the
-/// result has none.
+/// Runs the batch on the next tentative entry, and returns when that entry is applied. If the replies went into that Raft entry, the
+/// returned batch does not contain them.
 pub(crate) async fn write_to_entry(
     proposal: &Proposal,
     mut batch: Box<CommandBatch>,
@@ -104,8 +104,8 @@ fn run(entry: &mut TentativeEntry<'_>, first: &mut CommandBatch, plan: &Plan) ->
                 }
                 first.result.append(next.end());
             }
-            // A transaction has timed out. Continue, so that it gets its error reply in this entry. If the client's node sent it
-            // again, it would run again, up to the same time limit.
+            // A transaction has timed out. Keep running steps, so that the transaction's error reply goes into this Raft entry.
+            // Otherwise the client's node would send the transaction again, and it would run until it times out once more.
             Err(Attempt::Retry(RetryReason::Split(Some(end)))) if first.steps[end.get() - 1].has_timed_out() => {}
             Err(_) => break,
         }

@@ -7,7 +7,7 @@ use causeway_protocol::types::{Keyspace, Lookups};
 use crate::commands::CommandSpec;
 use crate::server::stats::ServerStats;
 
-/// The counts of one batch. It reads the clock once for each command.
+/// The statistics of one batch: key lookups and run times. Timing takes one reading of the clock for each command.
 pub(crate) struct BatchStats<'a> {
     totals: &'a ServerStats,
     clock: Instant,
@@ -45,8 +45,8 @@ impl<'a> BatchStats<'a> {
         self.clock = Instant::now();
     }
 
-    /// Adds the batch's counts to the server's totals, and returns its hits and misses. A failed attempt does not call this, so its
-    /// counts are dropped.
+    /// Adds the batch's statistics to the server's totals, and returns how many of its key lookups were hits and misses. A failed
+    /// attempt does not call this, so its statistics are dropped.
     pub(crate) fn finish(&self) -> Lookups {
         self.add_time();
         self.totals.hits.add(self.lookups.hits);

@@ -6,7 +6,7 @@ use causeway_util::budget::Reservation;
 
 use crate::limits::memory::{ALLOWANCE_BYTES, compact};
 
-/// Shorter chunks are merged, which saves system calls and bounds the number of chunks.
+/// The queue merges buffers (*chunks*) that are shorter than this. That saves system calls, and bounds the number of chunks.
 const MIN_CHUNK_BYTES: usize = 4 << 10;
 /// The largest buffer that an empty queue keeps for its next use.
 const SPARE_BYTES: usize = 512;

@@ -42,7 +42,7 @@ impl BackupTracker {
         Self { max_age_ms, started: Instant::now(), youngest: Mutex::default() }
     }
 
-    /// Records a backup that had this age at the instant `at`.
+    /// Records the progress of a backup, unless a younger backup is known. The age in `heard` was valid at the instant `at`.
     fn record(&self, heard: BackupProgress, at: Instant) {
         let mut youngest = self.youngest.lock();
         let now = Instant::now();

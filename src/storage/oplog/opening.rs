@@ -112,7 +112,7 @@ struct SegmentScan {
     synced: u64,
     /// The offset at which the last complete commit ends.
     end: u64,
-    /// The position of the next op after that commit.
+    /// The log position of the first op after the last complete commit.
     next: u64,
     index: LogIndex,
     /// The offset of the first invalid record, if there is one. An interrupted commit may have left that record.
@@ -155,7 +155,7 @@ fn scan(segment: &Arc<Segment>, until: u64) -> Result<SegmentScan, StorageError>
     }
 }
 
-/// Scans a closed segment that has no summary.
+/// Scans a segment (one file of the log) that is no longer appended to, but has no stored summary of its content.
 fn scan_whole(segment: &Arc<Segment>) -> Result<SegmentSummary, StorageError> {
     let bytes = segment.file_bytes()?;
     let SegmentScan { end, next, index, .. } = scan(segment, bytes)?;

@@ -15,7 +15,7 @@ pub(super) enum ComparedKey {
     OnlyAtTarget,
     Equal,
     Different,
-    /// The source has a stream with this [state](stream_states).
+    /// At the source, the key is a stream. Its [state](stream_states) is a hash that changes with every write to the stream.
     Stream {
         state: Option<u128>,
         is_at_target: bool,
@@ -87,7 +87,8 @@ pub(super) async fn stream_states(source: &mut CopySide, keys: &[&Vec<u8>]) -> R
     for (key, replies) in keys.iter().zip(replies.chunks(2)) {
         let mut state = state_of(source, replies);
         if state.is_none() {
-            // The replies of all streams together may have exceeded the budget, so ask again for this stream alone.
+            // The replies for all streams together may have exceeded the memory limit of one call, so ask again for this stream
+            // alone.
             let mut alone = Commands::default();
             ask(key, &mut alone, source.expiry_command());
             let replies = source.call_within(alone, ELEMENT_REPLY_BYTES).await?;

@@ -16,7 +16,7 @@ pub(super) const DAY_MS: u64 = 24 * 60 * 60 * 1_000;
 /// The time to live in a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Ttl {
-    /// At least 1.
+    /// A number of milliseconds, at least 1.
     Millis(u64),
     Unlimited,
 }
@@ -67,7 +67,8 @@ pub struct ReapHorizon {
     /// A member that has not received the stale write may still use the session, so the node waits for such uses to arrive. It has
     /// all writes that any member made until `MIN_GRACE_MS` after the log reached this position.
     pub settled_position: u64,
-    /// Whether the node has stopped waiting for a member because it is low on disk space. Renewals may then be lost.
+    /// Whether the node has stopped waiting for a member because the node is low on disk space. It may then reap a value whose
+    /// expiry that member has extended.
     pub is_forced: bool,
 }
 

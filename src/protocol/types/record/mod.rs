@@ -1,5 +1,5 @@
-//! Records, and the entries that change them. A *record* holds the [`Siblings`] of a key or of an element. Applying an
-//! [`Entry`] depends neither on what a value means nor on a clock.
+//! Records, and how ops change them. A *record* holds the [`Siblings`] of a key or of an element. An [`Entry`] is the part of an op
+//! that changes one key. Applying it depends neither on what a value means nor on a clock.
 
 mod address;
 mod block_counts;

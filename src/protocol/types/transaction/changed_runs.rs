@@ -18,7 +18,8 @@ const MIN_RUN: usize = 16;
 pub(super) struct ChangedRuns(RefCell<BTreeMap<Name, Name>>);
 
 impl ChangedRuns {
-    /// Iterates over the stored records of a range, without the changed elements. `read` reads a subrange.
+    /// Iterates over the stored elements in a range, and skips those that the transaction has deleted or replaced. `read` reads the
+    /// stored elements of a subrange.
     pub(super) fn walk<'a>(
         &'a self,
         range: NameRange,
@@ -58,7 +59,7 @@ impl ChangedRuns {
         }))
     }
 
-    /// Removes and returns the run that contains `address`.
+    /// Removes and returns the recorded range of changed elements that contains `address`.
     fn take(&self, address: &Name) -> Option<(Name, Name)> {
         let mut runs = self.0.borrow_mut();
         let first = runs.range(..=address).next_back().filter(|(_, last)| *last >= address)?.0.clone();

@@ -19,7 +19,7 @@ pub(super) struct ElementSlot<'a> {
     address: Name,
     /// The record before the transaction.
     stored: Siblings,
-    /// Whether an element with another name has the address.
+    /// Whether the names collide: an element with another name is already stored under the same storage key (`address`).
     is_taken: bool,
     pub(super) value: Option<CompactBytes>,
     /// What earlier commands of the transaction did to the element.
@@ -29,7 +29,7 @@ pub(super) struct ElementSlot<'a> {
 }
 
 impl ElementSlot<'_> {
-    /// Returns the concurrent values of a stream's note, before any merge.
+    /// Returns the concurrent values of a stream's *note* (an element that holds metadata), before any merge.
     pub(super) fn concurrent_values(&self) -> Vec<&[u8]> {
         match (&self.continued, &self.value) {
             (Some(stream), Some(_)) if self.edit.is_none() => {
@@ -236,8 +236,8 @@ impl Keyspace<'_> {
         let NewElement { value, edit, mut cause } = new;
         let kind = address.kind();
         let growth = i64::from(value.is_some()) - i64::from(slot.value.is_some());
-        // If this transaction has pushed the element, a later change of its value keeps the push as the element's `Cause`, which
-        // names its keyspace notification.
+        // If this transaction has added the element with a command such as `LPUSH`, and now changes its value, keep that command as
+        // the element's `Cause`. The `Cause` decides the name of the keyspace notification.
         if growth == 0 {
             cause = cause.or(slot.cause);
         }

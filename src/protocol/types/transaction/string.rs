@@ -53,7 +53,7 @@ impl Keyspace<'_> {
         }
     }
 
-    /// Whether the key showed this string before the transaction, and no other value.
+    /// Whether `string` was the key's only visible value before the transaction.
     pub(super) fn holds_only(&self, key: &str, string: &ShownValue) -> Result<bool> {
         let mut stored = self.stored(key)?;
         if stored.len() != 1 && values::on_http(&stored, self.now()).count() != 1 {
@@ -93,8 +93,8 @@ impl Keyspace<'_> {
         self.update_by(if is_from_stored { Edit::Update(self.cause) } else { Edit::Write }, key, old, bytes)
     }
 
-    /// Like [`update`](Self::update), for a HyperLogLog that has all elements of `old`. The write causes a keyspace event only if
-    /// `has_changed`.
+    /// Like [`update`](Self::update), for a HyperLogLog that counts every item that `old` counts. The write causes a keyspace event
+    /// only if `has_changed`.
     pub fn update_hyperloglog(
         &mut self,
         key: &str,
@@ -133,7 +133,8 @@ pub struct StringReader<'a> {
     keys: &'a Keyspace<'a>,
     key: &'a str,
     length: usize,
-    /// The dot of the stored sibling from which further chunks are read; `None` if `chunk` already holds the whole string.
+    /// The dot of the stored sibling from which the other parts of the string are read; `None` if `chunk` already holds the whole
+    /// string.
     dot: Option<Dot>,
     /// The chunk that was read last.
     chunk: StringChunk,

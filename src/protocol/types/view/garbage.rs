@@ -20,9 +20,10 @@ use crate::types::record::{
 enum Garbage {
     /// A sibling of the key.
     Sibling(Dot),
-    /// The elements and [`heads`] of a collection's [lives](super::life) that began before the time `before`.
+    /// The elements and [`heads`] (siblings that represent a collection in its key's record) of each [life](super::life) that began
+    /// before the time `before`. A *life* lasts from a collection's first write until it expires.
     Lives { kind: CollectionType, before: WallMs },
-    /// The element records of this type and class, which hold only tombstones.
+    /// The element records of this collection type that hold only tombstones. The class says from which day they may be reaped.
     Tombstones(CollectionType, RecordClass),
     /// The elements and [`heads`] that a legacy [`Clearing`] (a delete by release 0.3.0) hides, and after them the clearing itself.
     Cleared(Clearing),
@@ -64,8 +65,8 @@ impl Garbage {
     }
 }
 
-/// Returns the key's entry for the reap index: the earliest time at which any of its data may be reaped. Returns `None` if that
-/// time never comes.
+/// Returns the earliest time at which any of the key's data may be reaped, for the store's index of keys to reap. Returns `None` if
+/// that time never comes.
 pub(super) fn first_reap_time(key: &Siblings) -> Option<ReapTime> {
     let unless_session = |kind| if key.creation_dots.is_empty() { kind } else { ReapKind::Sessions };
     let first = if let Some(only) = key.only_value() {
@@ -143,7 +144,8 @@ impl DueGarbage {
         self.0.iter().any(|garbage| garbage.takes_element(name, record, sibling))
     }
 
-    /// Whether an entry may reap this sibling of the key. `element_counts` counts the element records that remain after that entry.
+    /// Whether an op may reap this sibling from the key's record. `element_counts` counts the element records that remain after that
+    /// op.
     pub(crate) fn takes_from_key(&self, key: &Siblings, sibling: &Sibling, element_counts: &ElementCounts) -> bool {
         self.0.iter().any(|garbage| garbage.takes_from_key(key, sibling, element_counts))
     }
@@ -195,21 +197,22 @@ impl<'a> GarbageSchedule<'a> {
     /// last fields.
     fn add_session(&mut self, values: &[KeyValue<'_>]) {
         let written = self.key.iter().map(|sibling| sibling.meta().written.max(sibling.hlc.wall())).max();
-        // A session without a value may be an ended key (a deleted session), which `DueGarbage::of` refuses to reap for up to two
-        // grace periods (the time for which expired data stays stored). Schedule it after that delay. Otherwise the reap index
-        // would list it ahead of keys that can already be reaped.
+        // A session without a value may be a deleted session that a concurrent write still hides. `DueGarbage::of` refuses to reap
+        // such a key for up to two grace periods (the time for which expired data stays stored). So schedule the reaping after that
+        // delay. Otherwise the store's index of keys to reap would list this key ahead of keys that can already be reaped.
         let without_value = written.unwrap_or_default().plus(2 * MIN_GRACE_MS);
         self.add(values.iter().map(|value| self.due(value)).max().unwrap_or(without_value), Garbage::Session);
     }
 
     fn add_value(&mut self, value: &KeyValue<'_>, values: &[KeyValue<'_>], leftovers_due: WallMs) {
-        // A newer collection may turn out to be empty, and the Redis port then shows this value. So such a collection does not
-        // count as newer.
+        // A collection that is newer than `value` may turn out to be empty, and the Redis port then shows `value`. So a collection
+        // that may be empty does not count as newer.
         let is_newest = values.iter().all(|other| other.newest.age() <= value.newest.age() || other.may_be_empty());
         let mut at = self.due(value);
         for older in values.iter().filter(|other| other.newest.age() < value.newest.age()) {
-            // Don't reap this value before an older one that would take its place: as the value that the Redis port shows, or, if
-            // both hold a written number, as the number to which the counter's increments are added.
+            // Don't reap `value` before an older value that would then take its place. That happens if `value` is the one that the
+            // Redis port shows. It also happens if both are numbers written as strings: a counter's increments would then be added
+            // to the older.
             if is_newest || (self.has_plain_number(value) && self.has_plain_number(older)) {
                 at = at.max(self.due(older));
             }
@@ -218,8 +221,8 @@ impl<'a> GarbageSchedule<'a> {
             return self.add(at, Garbage::Lives { kind: collection.kind, before: WallMs::NEVER });
         }
         if value.is_counter() || value.is_hyperloglog() {
-            // Reap the value no earlier than the hidden siblings that remain beside it. Otherwise readers would see one of those
-            // again: the string to which the counter was added (its base), or a string from before the key last expired.
+            // Don't reap a counter or a HyperLogLog before the key's hidden siblings. Otherwise one of those would become visible
+            // again: the string that the counter's increments were added to, or a string from before the key last expired.
             at = at.max(leftovers_due);
         }
         for member in &value.members {

@@ -21,7 +21,8 @@ pub(super) fn set(
     Ok(entry.finish(value, expiry, dots, meta.shared()))
 }
 
-/// Writes a HyperLogLog. The new string already includes every element that this node shows, so it replaces all siblings.
+/// Writes a HyperLogLog. The new value already includes everything that the key's visible values at this node have counted, so it
+/// replaces all siblings.
 pub(super) fn set_hyperloglog(
     mut entry: EntryBuilder<'_>,
     write: HyperLogLogWrite,
@@ -45,15 +46,15 @@ pub(super) fn delete(mut entry: EntryBuilder<'_>) -> Result<PreparedEntry, Unrea
     Ok(entry.finish_delete(replacement))
 }
 
-/// Gives the key's live values a new expiry. The entry lists their siblings by dot, so it can't bring back a deleted value. For a
-/// counter, a collection or a HyperLogLog, the entry also writes a renewal, which keeps the new expiry in force if another node
-/// concurrently replaces these siblings.
+/// Gives the key's live values a new expiry. The op lists their siblings by dot, so it can't bring back a deleted value. For a
+/// counter, a collection or a HyperLogLog, the op also writes a *renewal*: a sibling that only sets an expiry. It keeps the new
+/// expiry in force if another node concurrently replaces the listed siblings.
 pub(super) fn touch(entry: EntryBuilder<'_>, ttl: Ttl) -> Result<PreparedEntry, Unreadable> {
     let siblings = entry.siblings;
     let values = entry.values_on_http()?;
     let live = siblings.iter().filter(|sibling| values.iter().any(|value| value.has(sibling)));
-    // A key of release 0.2.0 has only strings, legacy counter shards and legacy maps. Each of these siblings expires by itself, so
-    // the key needs no renewal.
+    // A key of release 0.2.0 has only strings, legacy counter shards and legacy maps. Each of these siblings has its own expiry, so
+    // the key needs no extra sibling (*renewal*) to carry the new expiry.
     let has_heads = siblings.has_new_forms();
     // The new expiry must win against the expiries of all siblings, even expired ones. The Redis port derives a value's one expiry
     // from several siblings, and these can include expired ones.

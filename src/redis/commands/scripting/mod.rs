@@ -61,7 +61,7 @@ pub(super) fn script(call: &mut Call) -> Result<Reply> {
             if options > 1 || !matches!(call.option().as_deref(), None | Some("sync" | "async")) {
                 return Err(error("SCRIPT FLUSH only support SYNC|ASYNC option"));
             }
-            // All clients share the cache, so this needs the rights of `FLUSHALL`.
+            // All clients share the script cache, so flushing it needs the rights of `FLUSHALL`.
             call.require(Scope::Write)?;
             call.check_covered("", "all keys with the prefix")?;
             cache.clear();

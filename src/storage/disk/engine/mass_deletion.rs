@@ -27,7 +27,7 @@ pub(super) struct TreeSize {
 }
 
 pub(super) struct MassDeletion {
-    /// The total [loss](loss_of) (the net number of deletions) of all buffers that were sealed so far.
+    /// The total [loss](loss_of) (the net number of deletions) of all write buffers that were sealed (closed to writes) so far.
     sealed_loss: i64,
     period_began: Instant,
     loss_before_period: i64,

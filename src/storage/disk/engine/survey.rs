@@ -135,7 +135,8 @@ fn samples(table: &Table) -> lsm_tree::Result<Vec<RecordSample>> {
     // shrinks these, too.
     let bytes_each = table.metadata.file_size / segments;
     let segment = (index().map(|(_, block)| u64::from(block.size)).sum::<u64>() / segments).max(1);
-    // Uses a pseudo-random offset in each segment, because evenly spaced samples could coincide with a regular pattern of deletes.
+    // Divides the table's data into equal segments, and takes one sample at a pseudo-random offset in each. Evenly spaced samples
+    // could coincide with a regular pattern of deletes.
     let offset = |number: u64| number * segment + xxh3_64_with_seed(&number.to_le_bytes(), table.id()) % segment;
     let mut offsets = (0..segments).map(offset).peekable();
     let mut end = 0;

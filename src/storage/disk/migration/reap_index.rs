@@ -27,8 +27,8 @@ impl StaleReapKeys {
     }
 }
 
-/// Corrects the records of the reap index that scans have found to have too early a time. This is a part of the commit at `position`.
-/// Skips a key that can't be read.
+/// Corrects the reap index (the keys in the order in which they may be reaped) where scans have found a key listed too early. The
+/// corrections become a part of the commit at `position`. Skips a key that can't be read.
 pub(crate) fn correct(keys: &KeyStore, position: u64) -> Result<(), StorageError> {
     let engine = keys.engine();
     let mut records = Vec::new();

@@ -26,7 +26,7 @@ pub(crate) struct DirectoryBuilder {
     path: PathBuf,
     identity: StoreIdentity,
     options: DiskOptions,
-    /// The store that is being built, and the builder of its state. `None` once the store is closed.
+    /// The store that is being built, and the builder that fills it with keys and ops. `None` once the store is closed.
     open_store: Option<(DiskStorage, Box<StateBuilder>)>,
     /// How many of the added keys have a value.
     keys: u64,

@@ -20,7 +20,7 @@ const MAX_RECORDS_AHEAD: usize = 65_536;
 /// The changes of replayed ops that are not written to the engine yet.
 pub(super) struct ReplayedChanges<'a> {
     engine: &'a Engine,
-    /// The engine's state after the last write.
+    /// The snapshot of the LSM tree that the replay reads from. It includes the changes that the replay has written so far.
     version: ReadVersion,
     updates: Vec<KeyUpdate>,
     /// The records of the changed keys, with `updates` applied.
@@ -29,8 +29,8 @@ pub(super) struct ReplayedChanges<'a> {
     records: Vec<(Vec<u8>, Option<Vec<u8>>)>,
     /// Records that were [read ahead](Self::read_ahead), and that no op has changed since.
     ahead: BTreeMap<Address, Siblings>,
-    /// Whether the last op had bulk deletes or very many elements. This struct does not index the changed elements of such an op for
-    /// reads. So they must be written to the engine before the next op is replayed.
+    /// Whether the last op had bulk deletes or very many elements. Later ops can't read the changed elements of such an op from this
+    /// struct. So these changes must be written to the LSM tree before the next op is replayed.
     is_unreadable: bool,
     /// The number of ops and elements since the last call of [`write`](Self::write). `bytes` is the total size of their values.
     count: usize,

@@ -32,7 +32,7 @@ pub(super) struct OpenLane {
     pub(super) lane: Lane,
     /// A lower bound for the ids of the lane's undelivered entries.
     pub(super) next: StreamId,
-    /// A lower bound for the number of the lane's entries before `next`.
+    /// A lower bound for how many of the lane's entries have an id below `next`.
     passed: u64,
 }
 
@@ -49,8 +49,8 @@ impl OpenLane {
     }
 }
 
-/// Returns whether the group has yet to deliver an entry. If so, also moves the entry's lane past it, by updating the lane's count
-/// of passed entries.
+/// Returns whether the consumer group has yet to deliver a stream entry. If so, also counts the entry as passed in its *lane* (the
+/// entries that one process has added).
 fn take(open: &mut [OpenLane], entry: &Element) -> bool {
     let Some((lane, number)) = EntryContent(&entry.value).lane_and_number() else { return false };
     match open.binary_search_by_key(&lane, |open| open.lane.id) {
