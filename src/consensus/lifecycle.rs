@@ -30,8 +30,8 @@ pub(crate) struct MemberLifecycle<'a> {
     /// restarts from this journal.
     kept_while_removed: Option<JournalRecord>,
     awaited: Option<AwaitedOps>,
-    /// Whether this node's group might keep running without the nodes that this node is configured with, because its other voters
-    /// could be a majority. If so, this node must not leave the group to form a new one: both groups could then accept writes.
+    /// Whether the voters that are not in this node's list of members could be a majority of its group. The group might then keep
+    /// running without the listed members. So this node must not leave it to form a new one: both groups could accept writes.
     is_outlived: bool,
     /// Whether the journal has this node's voter id.
     has_identity: bool,
@@ -78,7 +78,7 @@ impl<'a> MemberLifecycle<'a> {
         }
     }
 
-    /// Joins the group of a member that has called this node.
+    /// Joins the Raft group from which this node has received a call.
     pub(crate) async fn accept_invitation(&mut self) {
         let invitation = self.group.invitation.lock().take();
         let is_free = self.tasks.is_none() && self.kept_while_removed.is_none() && !self.has_failed();
@@ -97,7 +97,8 @@ impl<'a> MemberLifecycle<'a> {
         }
         if let Some(tasks) = self.tasks.take() {
             self.group.member.send_replace(None);
-            // Stopping waits for the disk. It runs in a task of its own, so that a hung disk does not block the driver.
+            // Stopping Raft waits for the disk. It runs in a task of its own, so that a hung disk does not block this task, which
+            // makes all of the node's decisions about the group.
             tokio::spawn(tasks.stop());
         }
         // Even if Raft has failed here, keep reporting this node's last log position in its group, and the group's voters. The peers

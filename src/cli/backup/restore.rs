@@ -1,4 +1,4 @@
-//! `causeway restore`: makes a data directory from a backup file, or from a moment of an archive.
+//! `causeway restore`: makes a data directory from a backup file, or from an archive as of a point in time.
 
 use std::path::{Path, PathBuf};
 

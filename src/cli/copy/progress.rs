@@ -1,4 +1,4 @@
-//! What `causeway copy` prints: a bar on a terminal, a line for each omission, and a summary.
+//! What `causeway copy` prints: a progress bar on a terminal, a line for each thing that it could not copy, and a summary.
 
 use std::time::{Duration, Instant};
 

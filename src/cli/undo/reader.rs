@@ -100,7 +100,7 @@ pub(super) async fn wait_for_archive(directory: &Path, state: &FetchedOps) -> Re
 pub(super) struct UndoReader {
     pub(super) node: UndoNode,
     pub(super) mistaken_keys: MistakenKeys,
-    /// The ops that `mistaken_keys` has processed.
+    /// The ops that the undo has already examined.
     pub(super) checked: VersionVector,
     /// How far the archive has been read.
     place: ArchivePlace,

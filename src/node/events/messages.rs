@@ -1,7 +1,7 @@
 //! Hands the pub/sub messages of visible ops to this node's subscribers.
 //!
-//! An op becomes visible once, after its dependencies, so its messages are delivered once and in causal order. The ops that
-//! a node replays at its start, or gets as part of a state, deliver nothing.
+//! An op becomes visible once, after its dependencies, so its messages are delivered once and in causal order. The ops that a node
+//! replays at its start, or that a state transfer covers, deliver nothing.
 
 use std::sync::{Arc, OnceLock};
 

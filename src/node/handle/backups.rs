@@ -143,9 +143,9 @@ fn read_lacking(
     Ok(if ops.len() as u64 == lacking { OpSupply::All } else { OpSupply::Partial })
 }
 
-/// The keys that `causeway undo` may still restore, because no op has changed them apart from the ops that the command has already
-/// checked. The search for such changes has read the log up to `position`. If the log no longer has an unchecked op, any key may
-/// have changed, so the set is empty.
+/// The keys that `causeway undo` may still restore. That command has examined the ops up to some version vector, and no later op
+/// has changed these keys. The search for such changes has read the log up to `position`. If one of the later ops was trimmed from
+/// the log, any key may have changed, so the set is empty.
 struct UnchangedKeys {
     node: NodeHandle,
     keys: BTreeSet<Key>,

@@ -52,8 +52,8 @@ impl NodeHandle {
     }
 
     async fn install(&self, builder: Box<StateBuilder>, progress: TransferProgress) -> Result<(), PushError> {
-        // Takes the lock for large work, because installing the state replays this node's newest ops onto it, and they may be
-        // large.
+        // Takes the lock for large work. The installation replays this node's newest ops onto the keys that the state transfer has
+        // delivered, and these ops may be large.
         let _guard = self.memory_pool().large_work_lock().lock_owned().await;
         let (reply, outcome) = oneshot::channel();
         self.shared.inbox.send(Command::Install { builder, reply }).map_err(|_| PushError::Stopping)?;

@@ -107,9 +107,9 @@ impl KeyWarnings {
         }
     }
 
-    /// Call this after a state transfer. Reports [`NodeIncident::UnknownOverlap`] if the state may contain writes that are
-    /// concurrent with this node's writes without a quorum. A state has no ops, so the node can't check whether both wrote the same
-    /// keys. `before` is the view from before the state was installed.
+    /// Call this after an incoming state transfer. Reports [`NodeIncident::UnknownOverlap`] if the transfer may contain writes that
+    /// are concurrent with this node's writes without a quorum. A transfer carries keys and no ops, so the node can't check whether
+    /// both sides wrote the same keys. `before` is the view from before the transfer was installed.
     pub(crate) fn state_transfer(&self, before: &View) {
         if self.without_quorum.lock().awaits_other_side(before) {
             self.observer.incident(NodeIncident::UnknownOverlap);

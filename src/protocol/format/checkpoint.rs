@@ -30,7 +30,7 @@ struct CheckpointDto {
     flushed: BTreeMap<usize, VersionVector>,
     #[n(7)]
     merged: Option<VersionVector>,
-    /// [`Suspects::postponed`], with a bit for each database.
+    /// The cache databases whose clean-up is postponed ([`Suspects::postponed`]), with a bit for each database.
     #[n(8)]
     postponed: Option<u16>,
 }

@@ -160,7 +160,7 @@ pub struct BatchReplies {
     pub dot: Option<Dot>,
     #[n(4)]
     pub database: u8,
-    /// Whether the client still watches its keys.
+    /// Whether the client's `WATCH` is still in effect after these steps.
     #[n(5)]
     pub watches: bool,
     /// Set if the first step that has not finished is a blocking command that found no element: the keys that it waits for.

@@ -98,7 +98,7 @@ struct PeerStateDto {
     is_receiving_state: bool,
 }
 
-/// The oldest and the newest version.
+/// The oldest and the newest protocol version that a node speaks.
 #[derive(Encode, Decode)]
 struct ProtocolDto(#[n(0)] u32, #[n(1)] u32);
 

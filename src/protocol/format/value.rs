@@ -80,7 +80,7 @@ impl<'b, C> Decode<'b, C> for Value {
 /// A value that is not decoded yet, and borrows the bytes of a record or an op.
 #[derive(Clone, Copy)]
 pub(super) struct CborValue<'a> {
-    /// `None` for a text.
+    /// The type tag of the value, such as `BINARY`. `None` for a text value, which has no tag.
     kind: Option<u8>,
     bytes: &'a [u8],
 }

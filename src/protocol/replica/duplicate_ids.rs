@@ -40,12 +40,12 @@ pub(super) struct DuplicateIds {
 #[derive(Clone, Copy, Debug)]
 struct HeardProcess {
     boot: u64,
-    /// How many peer states this node had made when it first heard the process.
+    /// How many peer states this node had made when it got the first push from the process.
     first_contact: u64,
     /// The number of the newest peer state of this node that the process has sent back in a push, as an [`Echo`]. It proves that
     /// the process was alive after this node made that peer state. 0 if the process has sent back none.
     echoed: u64,
-    /// When `echoed` last grew: the process was alive then.
+    /// The last time at which a push proved that the process was alive, by raising `echoed`.
     alive: MonoMs,
     heard: MonoMs,
 }
@@ -102,8 +102,8 @@ impl DuplicateIds {
         });
     }
 
-    /// Returns when another process with the id `node` was last proven to be alive. Only a process that was alive at the same time
-    /// as the process `boot` counts.
+    /// Returns the last time at which another process with the node id `node` is known to have been alive. Considers only processes
+    /// that provably ran at the same time as the process that `boot` identifies.
     fn other_of(&self, node: NodeId, boot: u64) -> Option<MonoMs> {
         let processes = self.processes.get(&node)?;
         let own = processes.iter().find(|process| process.boot == boot)?;
@@ -147,8 +147,9 @@ impl DuplicateIds {
         let echoed = echo.filter(|echo| echo.boot == self.boot).map_or(0, |echo| echo.number);
         self.hear(now.mono, sender, echoed, peer_state_count);
         if node == self.node {
-            // The sender has this node's id. If it has echoed a peer state of this process, both processes were alive at once. The
-            // answer need not report the duplicate, because the sender will see that the answer comes from a node with its own id.
+            // The sender has this node's id. If its push names a peer state that this process has made, both processes were alive
+            // at once. The answer need not report the duplicate id, because the sender will see that it comes from a node with its
+            // own id.
             let alive = self.alive(node, boot);
             alive.into_iter().for_each(|alive| self.claim(now, node, alive, effects));
             return None;
@@ -169,9 +170,10 @@ impl DuplicateIds {
     /// Records a peer's report that another process with this node's id was proven to be alive `age_ms` ago.
     pub(super) fn record_report(&mut self, now: Now, age_ms: u64, effects: &mut Vec<Effect>) {
         let proven = MonoMs(now.mono.0.saturating_sub(age_ms));
-        // `age_ms` does not include the time that the answer spent in the network, so the proof may be older than it looks. A late
-        // answer could then bring back a duplicate that has just expired here. To prevent that, a report that is older than half of
-        // `PROOF_MS` only prolongs a known duplicate, and never starts a new one.
+        // `age_ms` does not include the time that the peer's answer spent in the network, so the other process may have been alive
+        // longer ago than that. A late answer could then bring back the warning about a duplicate node id that has just expired
+        // here. To prevent that, a report that is older than half of `PROOF_MS` only prolongs an existing warning, and never starts
+        // a new one.
         let has_claim = self.claims.contains_key(&self.node);
         let max_age_ms = if has_claim { PROOF_MS } else { PROOF_MS / 2 };
         if age_ms < max_age_ms {

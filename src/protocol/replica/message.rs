@@ -44,7 +44,7 @@ pub struct PeerState {
     pub cache_capacity: CacheCapacity,
     /// The session databases in the node's settings.
     pub sessions: DatabaseSet,
-    /// In a push: whether the answer must wait until the receiver has synced.
+    /// In a push: whether the receiver must sync its log to disk before it answers.
     pub wants_sync: bool,
     /// Whether the node is [loading](super::loading).
     pub is_loading: bool,

@@ -37,9 +37,9 @@ impl PeerProgress {
     /// Returns the *unclear* nodes: those for which this node can't tell yet which of their ops the peer lacks. A node is unclear
     /// if the peer's vector lists an incarnation of it that is unknown here, and the peer has not answered a push yet.
     ///
-    /// In a vector, a new incarnation stands for the earlier ones, but this node does not know for which. So the peer would seem to
-    /// lack all earlier incarnations of that node, perhaps a hundred thousand, and this node would waste work on them after each
-    /// start.
+    /// A version vector omits the earlier incarnations of a node that a later one depends on. For an unknown incarnation, this node
+    /// can't tell which ones those are. So the peer would seem to lack all earlier incarnations of that node, perhaps a hundred
+    /// thousand, and this node would waste work on them after each start.
     pub(super) fn unclear(&self, vector: &VersionVector, ancestry: &Ancestry) -> BTreeSet<NodeId> {
         let is_new = |last: &Dot| ancestry.covered_up_to(vector, last.origin) == 0;
         let new = self.peer_state.vector.entries().filter(|last| !self.answered && is_new(last));
@@ -81,10 +81,10 @@ pub(super) fn is_trimmed(ops: &[OpRange], log_start_vector: &VersionVector, ance
     ops.iter().any(|range| ancestry.covers(log_start_vector, range.origin.dot(range.first)))
 }
 
-/// Returns the ops that the peer lacks. `open` has the entries of this node's vector that the peer's vector (`theirs`) does not
-/// include. The walk goes from these incarnations to their *parents* (the earlier incarnations of the same node that their first
-/// ops name), and so on. It stops at an incarnation of which the peer has an op, because a node that has the first op of an
-/// incarnation also has its parents.
+/// Returns the ops that the peer lacks. `open` has the last op of each origin for which this node's version vector is ahead of the
+/// peer's (`theirs`). A vector omits an incarnation's *parents*: the earlier incarnations of the same node that its first op names.
+/// So this function also visits the parents, their parents, and so on. It stops at an incarnation of which the peer has an op,
+/// because a node that has the first op of an incarnation also has its parents.
 fn walk(theirs: &VersionVector, implied: &[Dot], mut open: Vec<Dot>, ancestry: &Ancestry) -> Vec<OpRange> {
     // Convert the list for fast lookups, because it can be long: it has a dot for each origin whose ops the peer has just received.
     let implied: VersionVector = implied.iter().copied().collect();

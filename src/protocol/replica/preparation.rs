@@ -32,8 +32,8 @@ pub(super) struct Preparation<'a> {
     pub(super) log: &'a LogState,
     pub(super) own: &'a OwnOps,
     pub(super) keys: &'a StagedKeys,
-    /// Set only for a tentative op, which is prepared on two layers: this field has the replica's staged keys, and `keys` has the
-    /// tentative changes on top of them. Reads from `states` already include the replica's staged keys.
+    /// Set only for an op of the primary's tentative entry. This field then has the replica's staged keys, and `keys` has the
+    /// tentative entry's changes on top of them. Reads from `states` already include the replica's staged keys.
     pub(super) base: Option<&'a StagedKeys>,
     /// The records to read where `keys` has no staged record.
     pub(super) states: &'a dyn KeyStates,
@@ -138,8 +138,8 @@ impl Preparation<'_> {
         Ok(prepared)
     }
 
-    /// Turns a change into an entry, and returns it with the key's state before the entry; `None` if the change needs no entry.
-    /// Adds the counter's new sum and the [`DeleteNotes`] of its bulk deletes, if any, to `write`.
+    /// Turns a change into an `Entry` of the op, and returns it with the key's previous state; `None` if the change needs no entry.
+    /// Also records in `write` the new sum if the change increments a counter, and the [`DeleteNotes`] if it has bulk deletes.
     fn entry(
         &self,
         writer: &mut EntryWriter<'_>,
@@ -187,8 +187,8 @@ impl Preparation<'_> {
     }
 
     fn dots(&self, key: &str) -> Result<SiblingDots, Unreadable> {
-        // A tentative entry has no dot cache (which returns the dot of a key's value without a read of the store), but the
-        // replica's staged keys have one. So use the replica's staged keys for a key that the tentative entry has not written.
+        // The replica's staged keys have a cache that returns the dot of a key's value without a read of the store. A tentative
+        // entry has no such cache. So use the replica's staged keys for a key that the tentative entry has not written.
         let base = self.base.filter(|_| self.keys.overlay().get(key).is_none());
         base.unwrap_or(self.keys).dots(key, self.states)
     }

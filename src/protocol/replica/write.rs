@@ -39,8 +39,8 @@ impl Replica {
         }
     }
 
-    /// Makes the op and stages it. If `write` has an idempotency key, it must still contain its changes. `request` is `None` for
-    /// the clean-up of a cache, for which no client waits.
+    /// Makes the op and stages it. If `write` has an idempotency key, the caller must leave the changes in `write.entries`, because
+    /// the op may store their hash. `request` is `None` for the clean-up of a cache, for which no client waits.
     pub(super) fn accept(
         &mut self,
         request: Option<RequestId>,

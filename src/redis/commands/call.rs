@@ -1,4 +1,4 @@
-//! The context of a running command: its arguments, its connection's session, and the keys.
+//! The context of a running command: its arguments, the state of its connection, and the keys.
 
 use std::borrow::Cow;
 use std::sync::Arc;

@@ -8,8 +8,8 @@ pub(super) enum ElementPositions {
     AllNames,
     /// After the key, names and values alternate.
     NamesAndValues,
-    /// The arguments end with groups of this size, and each group ends with a name. An option before the groups may be mistaken
-    /// for a name, which only makes the read pool load a record in vain.
+    /// The arguments end with groups of this size, and each group ends with an element's name, as in `ZADD key score member`. An
+    /// option before the groups may be mistaken for a name, which only makes the read pool load a record in vain.
     LastOfEach(usize),
 }
 

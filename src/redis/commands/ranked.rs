@@ -120,8 +120,9 @@ pub(super) fn pop_many(call: &mut Call, kind: CollectionType, waits: bool) -> Re
     Ok(reply?.unwrap_or(Reply::NullArray))
 }
 
-/// Describes which elements a command removes. One call removes as many elements as fit one op. If more remain, the call saves
-/// its progress in the session, and the command runs again. The methods return how many elements the command has removed so far.
+/// Describes which elements a command removes. One call removes as many elements as fit one op. If more remain, the call saves its
+/// progress in the connection's state, and the command runs again. The methods return how many elements the command has removed so
+/// far.
 pub(super) struct RangeDelete<'a> {
     pub(super) kind: CollectionType,
     pub(super) from: End,

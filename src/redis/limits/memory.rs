@@ -72,7 +72,7 @@ impl CommandMemory {
     }
 }
 
-/// The memory of a batch's large replies, while they are encoded and while they wait for the disk.
+/// The memory of a batch's large replies, while they are encoded and until the batch's write is durable.
 #[derive(Default)]
 pub(crate) struct ReplyMemory {
     reservation: Option<Reservation>,
@@ -100,7 +100,7 @@ impl ReplyMemory {
         }
         let reservation = self.reservation.get_or_insert_with(|| answers.new_reservation(ALLOWANCE_BYTES));
         if !reservation.try_take(bytes) && !reservation.try_overdraw(bytes) {
-            // The batch runs again. Doubling its reservation avoids many more retries.
+            // This error makes the batch run again with more memory. Asking for at least twice as much avoids many more retries.
             return Err(BatchDemand::for_replies(bytes.max(2 * self.bytes)).into());
         }
         self.bytes = bytes;

@@ -7,7 +7,7 @@
 //! | permit | allows | at a time |
 //! |---|---|---|
 //! | long, for a read | any amount of work and bytes, on a snapshot and a thread of its own | 4 |
-//! | long, for a script | the whole time limit | 1, and 1 for proposed batches |
+//! | long, for a script | the whole time limit | 1, and 1 more at the primary, for Raft entries |
 //! | large | a write, a reply and a script's memory up to their limits | 1 |
 //!
 //! A permit can be both long and large. It becomes large without a retry if no other batch has the large permit, and
@@ -146,7 +146,8 @@ impl PermitQueues {
     }
 }
 
-/// Returns the memory that the large permit reserves. A reply is in memory twice: as values, and encoded.
+/// Returns the memory that the large permit reserves. A read needs twice the size limit of a reply, because the reply is in memory
+/// both as values and encoded.
 pub(crate) fn large_permit_bytes(limits: &RedisLimits, may_write: bool) -> usize {
     (limits.result_bytes * if may_write { WRITE_FACTOR } else { 2 }).max(limits.scripts.memory_bytes)
 }

@@ -1,4 +1,5 @@
-//! The thread that puts messages into mailboxes, and changes the registry.
+//! The pub/sub dispatcher: the thread that puts messages into each subscriber's queue (its *mailbox*), and that adds and removes
+//! subscriptions.
 
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, mpsc};
@@ -18,7 +19,7 @@ use super::{BrokerState, memory_bytes};
 const RUN_BYTES: usize = 64 << 10;
 
 pub(crate) enum Job {
-    /// Delivers messages. The reservation counts their memory against the budget of the broker's queue.
+    /// Delivers messages. The reservation counts their memory against the budget for the dispatcher's queue.
     Deliver(Vec<Message>, Reservation),
     /// Disconnects the subscribers of these messages, which have arrived too late to be delivered. So they learn that they have
     /// missed messages.
@@ -36,14 +37,14 @@ pub(crate) struct SubscriptionChange {
     pub(crate) mailbox: Arc<Mailbox>,
     pub(crate) topic: Topic,
     pub(crate) subscribes: bool,
-    /// An empty list stands for all of the connection's subscriptions of this topic.
+    /// The channels or patterns. An empty list stands for all of the connection's subscriptions of the kind `topic`.
     pub(crate) names: Vec<Name>,
 }
 
 pub(crate) struct ChangeOutcome {
     /// Each channel or pattern that was changed, with the connection's number of subscriptions of each [`Topic`] after that change.
     pub(crate) confirmations: Vec<(Name, [usize; 3])>,
-    /// The number of the last [`MessageRun`] that was delivered before the change.
+    /// The sequence number of the last group of messages ([`MessageRun`]) that was delivered before the subscriptions changed.
     pub(crate) last_run: u64,
 }
 
@@ -52,8 +53,8 @@ pub(crate) struct SubscriptionLimit(pub(crate) usize);
 
 pub(super) struct Dispatcher {
     shared: Arc<BrokerState>,
-    /// Counts the memory of the messages that wait in mailboxes. Its limit applies to the sum of these messages and the memory of
-    /// all subscriptions.
+    /// Counts the memory of the messages that wait in subscribers' queues. Its limit applies to the sum of these messages and the
+    /// memory of all subscriptions.
     unread: Arc<Budget>,
     last_run: u64,
     dropped: IntCounterVec,
@@ -96,7 +97,7 @@ impl Dispatcher {
             drop(registry);
             return messages.chunks(1).for_each(|message| self.deliver(message));
         }
-        // Count each mailbox entry twice, because a mailbox's queue may allocate twice the capacity that it needs.
+        // Count each item in a subscriber's queue twice, because the queue may allocate twice the capacity that it needs.
         let places = audiences.iter().map(|(_, audience)| 2 * audience.len() * size_of::<Delivery>());
         let mut _memory = self.unread.new_reservation(0);
         _memory.resize(messages.iter().map(memory_bytes).chain(places).sum());

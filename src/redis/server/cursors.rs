@@ -20,8 +20,8 @@ const NUMBER_COUNT: u64 = NUMBERS.end - NUMBERS.start;
 pub(crate) struct ScanCursors(Mutex<CursorQueue>);
 
 struct CursorQueue {
-    /// The cursor of the first item of `keys`, as an offset from the start of [`NUMBERS`]. The other items have the following
-    /// numbers.
+    /// The cursor that stands for the first item of `keys`, as an offset from the start of [`NUMBERS`]. The following items have
+    /// consecutive cursors.
     first: u64,
     keys: VecDeque<Arc<[u8]>>,
     bytes: usize,

@@ -299,9 +299,10 @@ impl DiskStorage {
         self.shared.pins.pin(|| self.shared.published.load().position())
     }
 
-    /// Replays the rest of the log into the state that a state transfer has built, and replaces the current state with it. The change
-    /// is atomic, also on disk: a restart finds the old state or the new one. Call only between commits. After an error, the store
-    /// continues with the old state. If the error also broke the log, all later commits fail, and a restart may find either state.
+    /// Completes an incoming state transfer: replays the log's remaining ops onto the keys in `builder`, and replaces the store's
+    /// keys with the result. The change is atomic, also on disk: a restart finds the old keys or the new ones. Call only between
+    /// commits. After an error, the store continues with the old keys. If the error also broke the log, all later commits fail, and
+    /// a restart may find either set of keys.
     pub fn install(&self, builder: Box<StateBuilder>) -> Result<InstalledState, StorageError> {
         let mut commits = self.lock_commits()?;
         builder.check(&self.shared)?;

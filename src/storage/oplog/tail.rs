@@ -1,4 +1,4 @@
-//! The newest ops of the log, in memory: peers and watchers get new commits without a read from disk.
+//! The *tail*: the newest ops of the log, kept in memory so that peers and watching clients get them without a read from disk.
 
 use std::collections::{BTreeMap, VecDeque};
 

@@ -83,8 +83,8 @@ impl FollowedDatabase {
         self.equalize(transfer, &keys).await
     }
 
-    /// Returns the streams that have changed since the last check, and postpones their copy. This polling is needed because Redis does
-    /// not announce changes of consumer groups.
+    /// Returns the streams that have changed at the source since the last check, and schedules them to be copied later. This
+    /// polling is needed because Redis does not announce changes of consumer groups.
     pub(super) async fn find_changed_streams(&mut self, transfer: &mut Transfer) -> Result<Vec<Vec<u8>>, CliError> {
         let mut changed = Vec::new();
         for keys in Vec::from_iter(self.streams.keys()).chunks(MAX_SCAN_COUNT) {

@@ -97,7 +97,7 @@ enum EntryKind {
     Amount,
 }
 
-/// Parses the object in the field `name`, and adds its entries to `body`.
+/// Parses the JSON object in the request's field `name`, and adds a change for each of its keys to `body`.
 struct Entries<'a, 'b> {
     name: &'static str,
     kind: EntryKind,

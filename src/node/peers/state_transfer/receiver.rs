@@ -35,23 +35,23 @@ const ABANDONED: Duration = Duration::from_secs(60);
 /// long between two transfers.
 const LOW_DISK_PAUSE: Duration = Duration::from_secs(10);
 
-/// Before it installs a received state, the node replays the ops of its own log onto that state. It does so in rounds, because new
-/// ops keep arriving. The state is ready once a round has replayed at most this many ops and bytes. The installation then replays
-/// the ops that arrived during that round, and blocks all commits meanwhile.
+/// Before the node installs the keys from a state transfer, it replays the ops of its own log onto them. It does so in rounds,
+/// because new ops keep arriving. The keys are ready once a round has replayed at most this many ops and bytes. The installation
+/// then replays the ops that arrived during that round, and blocks all commits meanwhile.
 const FEW_OPS: ReplayedOps = ReplayedOps { count: 1_000, bytes: 4 << 20 };
 
 /// The most rounds of replay before the installation. The limit is needed because new ops may arrive faster than a round replays
 /// them.
 const MAX_ROUNDS: usize = 32;
 
-/// A state that is being received needs memory for its own write buffers, caches and compactions. The node reserves the size of the
-/// memory pool divided by this number for them. If a large write reserves memory at the same time, both reduce what is left for the
-/// other budgets.
+/// An incoming state transfer needs memory for its own write buffers, caches and compactions. For these, the node reserves the size
+/// of the memory pool divided by this number. A large write may hold a reservation at the same time; the budgets then share what
+/// both leave of the pool.
 const POOL_DIVISOR: usize = 6;
 
 /// Receives one state transfer at a time.
 pub(crate) struct TransferReceiver {
-    /// Shows the progress from the first chunk until the state is installed or dropped.
+    /// Publishes the progress of the incoming transfer, from its first chunk until it is installed or dropped.
     transfers: Arc<Transfers>,
     /// The open transfer. If this mutex is poisoned, a panic has left a chunk half written.
     open: std::sync::Mutex<Option<OpenTransfer>>,
@@ -88,7 +88,7 @@ struct OpenTransfer {
     /// Identifies the sending process. A node id is not enough, because two processes may have the same id.
     boot: u64,
     builder: Box<StateBuilder>,
-    /// The version vector of the state that is being received. If this node gets all these ops in another way, it drops the
+    /// The version vector of the keys that the peer is sending. If this node gets all these ops in another way, it drops the
     /// transfer. `None` if the transfer replaces damaged keys, and so is needed in any case.
     lacked: Option<VersionVector>,
     /// The address of the last record that was received. Records arrive in order, so all earlier ones were received, too.
@@ -132,9 +132,9 @@ impl TransferReceiver {
         view: &View,
         storage: &dyn Storage,
     ) -> bool {
-        // A state is useless if this node already has all its ops, and has no damaged keys to replace. Normally the node just
-        // responds that the transfer is complete. But a node that lacks disk space, or memory for an op, keeps asking for a state
-        // transfer. The peer would then send the same state again at once, so such a node declines the state instead.
+        // A state transfer is useless if this node already has all ops that it covers, and has no damaged keys to replace. Normally
+        // the node just responds that the transfer is complete. But a node that lacks disk space, or memory for an op, keeps asking
+        // for a state transfer. The peer would then repeat the same transfer at once, so such a node declines it instead.
         let is_useless =
             |head: &StateHead| !storage.damage().keys && view.ancestry.includes(&view.vector, &head.vector);
         match space {
@@ -169,7 +169,8 @@ impl TransferReceiver {
         let sender = chunk.push.sender.node;
         let open = self.try_open().filter(|_| !self.is_installing.load(Ordering::SeqCst));
         let Some(mut open) = open else {
-            // A chunk is being written (this one, if the sender repeats it), or a state is being installed.
+            // The node is still writing a chunk (perhaps this same one, if the sender has repeated it), or is installing a
+            // completed transfer.
             let with = self.transfers.incoming().map_or(sender, |progress| progress.peer);
             return Ok(ReceiveAction::Answer(ChunkOutcome::Busy { with }));
         };
@@ -301,8 +302,8 @@ impl TransferReceiver {
         }
     }
 
-    /// Drops the transfer and its files if no chunk has arrived for [`ABANDONED`], or if this node has received all ops of the
-    /// state in another way.
+    /// Drops the incoming state transfer and its files if no chunk has arrived for [`ABANDONED`], or if this node has meanwhile
+    /// received all ops that the transfer covers in another way.
     pub(crate) fn end_if_over(&self, view: &View) {
         let Some(mut open) = self.try_open() else { return };
         let Some(incoming) = &*open else { return };

@@ -123,7 +123,7 @@ pub struct EntryWrites {
 }
 
 impl EntryWrites {
-    /// Returns the ops that a node has when it has applied the entry.
+    /// Returns the version vector that a node has at least, once it has applied this Raft entry.
     pub fn vector_after(&self) -> VersionVector {
         self.vector.entries().chain(self.last_op).collect()
     }

@@ -17,7 +17,7 @@ use super::{KeyStates, Replica};
 use crate::causality::{Dot, VersionVector};
 
 impl Replica {
-    /// Continues from the merged state that the store has installed.
+    /// Updates the replica after an incoming state transfer, once the store has merged the peer's keys with its own.
     pub(super) fn installed(&mut self, installed: InstalledState, states: &dyn KeyStates, effects: &mut Vec<Effect>) {
         let InstalledState { checkpoint, ancestry, log_start_vector } = installed;
         self.own.clock.observe(checkpoint.hlc, self.now.wall);
@@ -48,8 +48,8 @@ impl Replica {
                 Some(missing) => self.buffer.put_back(received, missing),
             }
         }
-        // Deliver only after all ops that still wait are back in the buffer. `deliver` then finds them there, and limits how many
-        // of the unblocked ops it stages at once.
+        // Stage the ready ops only after all ops that still lack dependencies are back in the buffer. If a ready op unblocks some
+        // of those, `deliver` then finds them there, and limits how many it stages at once.
         for received in ready {
             // If a key can't be read, the op is dropped. This node has not acknowledged it, so its sender sends it again.
             drop(self.deliver(received, states, effects));

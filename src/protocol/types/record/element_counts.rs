@@ -83,7 +83,8 @@ impl ElementCounts {
         self.values_since(kind, WallMs(0))
     }
 
-    /// Returns the number of records with a value from a [life](RecordClass::Live) of the key that began at `time` or later.
+    /// Returns the number of records with a value that was written in a [life](RecordClass::Live) of the key that began at `time`
+    /// or later. A life lasts from the key's first write until it expires.
     pub(crate) fn values_since(&self, kind: CollectionType, time: WallMs) -> u64 {
         let mut count = 0;
         for group in self.groups_of(kind) {
@@ -94,14 +95,16 @@ impl ElementCounts {
         count
     }
 
-    /// Like [`values_since`](Self::values_since), but counts only the [notes](super::Name::is_note) of a stream.
+    /// Like [`values_since`](Self::values_since), but counts only the elements that hold a stream's metadata (its
+    /// [notes](super::Name::is_note)).
     pub(crate) fn notes_since(&self, kind: CollectionType, time: WallMs) -> u64 {
         let notes =
             self.groups_of(kind).filter(|group| matches!(group.class, RecordClass::Note(since) if since >= time));
         notes.map(|group| group.count).sum()
     }
 
-    /// Returns the number of records whose values are all from [lives](RecordClass::Live) of the key that began before `time`.
+    /// Returns the number of records whose values were all written in [lives](RecordClass::Live) of the key that began before
+    /// `time`. A life lasts from the key's first write until it expires.
     pub(crate) fn values_before(&self, kind: CollectionType, time: WallMs) -> u64 {
         self.values(kind) - self.values_since(kind, time)
     }
@@ -111,7 +114,8 @@ impl ElementCounts {
         self.groups_of(kind).filter(|group| group.class.since().is_some()).copied().collect()
     }
 
-    /// Moves one record from the class `before` to the class `after`. `None` means that the record does not exist.
+    /// Updates the counts after one element record has changed its `RecordClass`, for example from a value to a tombstone. `None`
+    /// means that the record does not exist.
     pub(crate) fn change(&mut self, kind: CollectionType, before: Option<RecordClass>, after: Option<RecordClass>) {
         if before == after {
             return;

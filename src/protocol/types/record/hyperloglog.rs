@@ -110,7 +110,8 @@ impl HyperLogLog {
         true
     }
 
-    /// Raises a register in the sparse encoding. The run that contains the register is split into up to three runs.
+    /// Raises a register to `rank` in the sparse encoding. That splits the run of equal registers that contains it into up to three
+    /// runs.
     fn raise_sparse(&mut self, index: usize, rank: u8) -> Result<bool> {
         let mut previous = HEADER_BYTES;
         let mut start = HEADER_BYTES;

@@ -54,8 +54,8 @@ pub fn name_of(key: &str) -> Cow<'_, [u8]> {
 /// Converts a prefix of names to a prefix of stored keys: each name that begins with `prefix` has a stored key that begins with the
 /// result.
 pub fn stored_prefix(database: usize, prefix: &[u8]) -> String {
-    // Whether an incomplete UTF-8 character is escaped, and whether a `MARKER` is doubled, depends on the rest of the name, which
-    // is unknown here. So the result ends before any part whose stored form is uncertain.
+    // Whether an incomplete UTF-8 character is escaped, and whether the escape character `MARKER` is doubled, depends on the rest
+    // of the name, which is unknown here. So the result ends before any part whose encoding is uncertain.
     let last = prefix.utf8_chunks().last().map_or(&[][..], |chunk| chunk.invalid());
     let is_incomplete = str::from_utf8(last).is_err_and(|error| error.error_len().is_none());
     let prefix = &prefix[..prefix.len() - if is_incomplete { last.len() } else { 0 }];

@@ -20,7 +20,7 @@ fn is_element(address: &Name, record: &Siblings, since: WallMs) -> bool {
 
 impl NameRange {
     /// Whether a reader of this range must skip the record. That is so if the reader asks for only one [life](Self::life) of the
-    /// key, and the record is not an element of that life.
+    /// key (the time from its creation until it expires), and the record is not an element of that life.
     pub fn hides(&self, address: &Name, record: &Siblings) -> bool {
         self.life.is_some_and(|since| !is_element(address, record, since))
     }
@@ -30,8 +30,8 @@ impl NameRange {
 enum CountedAs {
     Nothing,
     Element,
-    /// A member of a sorted set whose record has values from several lives (see [`MixedMembers`]). Holds the start time of the
-    /// earliest of these lives that is counted.
+    /// A member of a sorted set whose record has values from several *lives* of the key, that is, from before and after the key
+    /// expired (see [`MixedMembers`]). Holds the start time of the earliest of these lives that the block counts include.
     MixedMember(WallMs),
 }
 
@@ -56,7 +56,7 @@ impl BlockCounts {
         address.element_type().filter(|kind| address.is_by_score() || *kind != CollectionType::SortedSet)
     }
 
-    /// Updates the counts after a record of the key has changed. Ignores the records that these counts don't cover.
+    /// Updates these block counts after the element record at `address` has changed. Ignores a record that they don't count.
     pub fn change(&mut self, address: &Name, before: &Siblings, after: &Siblings) {
         if Self::kind_of(address) != Some(self.kind()) {
             return;
@@ -75,8 +75,8 @@ impl BlockCounts {
     }
 
     /// Called for each record that the store reads while it counts the elements of a block. Returns whether the record counts as an
-    /// element. If the block's count is unknown and the record has values from several lives of the key, also adds it to the
-    /// count of such members (`MixedMembers`).
+    /// element. If the block's count is unknown, also updates `MixedMembers`: the number of sorted set members that have values
+    /// from both before and after the key expired.
     pub fn record_walked(&mut self, block: usize, address: &Name, record: &Siblings) -> bool {
         let counted = CountedAs::of(address, record, self.since);
         if self.count(block).is_none() {

@@ -4,9 +4,9 @@ use std::fmt::{self, Write};
 
 use super::key_event::KeyEvent;
 
-/// The letter of each bit, in the order in which Redis shows them.
+/// The letter of each flag in `notify-keyspace-events`, from the lowest bit up. Redis shows them in this order.
 const LETTERS: &[u8] = b"g$lshzxetdnKEm";
-/// The bits for which `A` stands.
+/// The bits of the event classes that the letter `A` (all events) enables.
 const ALL: u16 = (1 << 10) - 1;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -2,7 +2,7 @@
 //! which a read finds a rank. Each write updates the counts, and walks over the blocks whose counts have become too large or unknown.
 //! A write leaves the rest of a long walk to the background task that runs GC passes.
 //!
-//! All counts are in memory, and take less than a byte for each element with a short name. Each read version has its own counts.
+//! All counts are in memory, and take less than a byte for each element with a short name. Each snapshot has its own counts.
 //! Changed counts are saved with each checkpoint, and a replay updates them like any other write.
 //!
 //! A collection that expires and is then written again begins a new *life*, and the elements of its earlier lives are hidden. The
@@ -46,7 +46,7 @@ pub(crate) struct CountsMaintenance {
     min_capacity: u64,
     /// The counts that were changed or dropped since the last checkpoint.
     unsaved: Mutex<BTreeSet<CountsId>>,
-    /// The counts that still have blocks to walk over, because these blocks are too large or unknown.
+    /// The block counts in which some blocks must still be recounted, because they are too large or their count is unknown.
     unfinished: Mutex<BTreeSet<CountsId>>,
     /// The collections for which readers have [requested](Self::request) block counts. Each maps to the time of the collection's
     /// first write since it last expired. The counts will exclude the elements from before that time.
@@ -258,9 +258,9 @@ impl Engine {
             counts.set(block, Some(before));
         }
         counts.split(block, &cuts);
-        // Merges the block with a neighbour if it is small, with one exception. A walk may use up its budget at the start of the
-        // collection without counting anything, because it reads only hidden elements (those from before the collection last
-        // expired). That part stays a separate, empty block, so that the next walk continues after it.
+        // Merges the block with a neighbour if it is small, with one exception. A recount of the first block may reach its limit of
+        // records without finding an element, because it reads only hidden ones (those from before the collection last expired).
+        // The part that it has read stays a separate, empty block, so that the next recount continues after it.
         if is_at_end || block > 0 || before > 0 {
             counts.join_if_small(block);
         }

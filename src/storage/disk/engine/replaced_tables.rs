@@ -11,7 +11,7 @@ use lsm_tree::{AbstractTree, AnyTree, SeqNo, Table};
 use super::read_versions::ReadVersions;
 use super::table_runs::TableRuns;
 
-/// The replaced tables, each with the sequence number of the first read version that does not need it.
+/// The replaced tables, each with the sequence number of the engine's first snapshot (`ReadVersion`) that does not need it.
 #[derive(Default)]
 pub(super) struct ReplacedTables(Vec<(SeqNo, Table)>);
 

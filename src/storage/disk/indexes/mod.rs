@@ -1,5 +1,5 @@
-//! Two indexes that avoid a scan of all keys. The conflict index has the keys with a conflict. The *reap index* has the
-//! keys with an expiry, in order of their reap time. A write never reads the indexes: the key's summary before the
+//! Two indexes that avoid a scan of all keys. The conflict index has the keys with a conflict. The *reap index* has the keys with
+//! an expiry, ordered by the time from which they may be reaped. A write never reads the indexes: the `KeySummary` from before the
 //! write says which index records the key had.
 
 pub(super) mod key_counts;
@@ -12,8 +12,8 @@ use indexmap::IndexMap;
 
 use super::record::RecordKey;
 
-/// For each written key, its [`KeySummary`] before the first write and after the last write. Covers only the keys that are or were in
-/// an index, or that may have out-of-line values.
+/// For each written key, its [`KeySummary`] before the first write and after the last write. Covers only the keys that are or were
+/// in an index, or whose values may be stored outside the key's record (*out of line*).
 #[derive(Default)]
 pub(crate) struct IndexChanges(IndexMap<Key, (KeySummary, KeySummary), RandomState>);
 
@@ -24,7 +24,7 @@ impl IndexChanges {
         }
     }
 
-    /// Whether a key may have out-of-line values before or after the writes.
+    /// Whether a key may have values that are stored outside its record, before or after the writes.
     pub(super) fn may_be_out_of_line(&self, key: &str) -> bool {
         self.0.get(key).is_some_and(|(before, after)| may_be_out_of_line(before) || may_be_out_of_line(after))
     }

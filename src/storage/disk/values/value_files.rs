@@ -51,7 +51,7 @@ pub(crate) struct ValueFiles {
 struct ValueFileState {
     /// The usage of each file, keyed by the position of the file's first op.
     files: BTreeMap<u64, FileUsage>,
-    /// The last file that this process tried to link, and whether that worked.
+    /// The last log segment to which this process tried to create a hard link, and whether that worked.
     last_link: Option<(u64, bool)>,
     open: BTreeMap<u64, Arc<File>>,
 }

@@ -1,7 +1,7 @@
 //! Legacy maps, or *old maps*: a whole hash in one sibling, as release 0.2.0 stored it.
 //!
-//! Concurrent writes leave siblings, which readers merge field by field: the newer stamp wins, then the greater bytes. A
-//! deleted field leaves a *mark*, so that it wins against older copies in other siblings.
+//! Concurrent writes leave siblings, which readers merge field by field: the newer timestamp wins, then the greater bytes. A
+//! deleted field leaves a tombstone, its *mark*, so that the delete wins against older copies in other siblings.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -34,7 +34,7 @@ pub(crate) struct Field {
 }
 
 impl Map {
-    /// Returns the number of fields, not counting the marks of deleted fields.
+    /// Returns the number of fields, not counting the tombstones of deleted fields.
     pub(crate) fn len(&self) -> usize {
         self.fields.len() - self.marks
     }

@@ -9,8 +9,8 @@ const UNARY_PRIORITY: u8 = 8;
 struct OperatorChain {
     start: usize,
     links: usize,
-    /// A long chain is split into pieces, which the output lists in `_51_take{…}`. This is the offset of that `}`; `None` until the
-    /// first split.
+    /// The translator splits a long chain into pieces, and emits them as the list in a call of the Lua helper `_51_take{…}`. This
+    /// is the offset of that `}` in the output; `None` until the first split.
     closing_brace: Option<usize>,
 }
 
