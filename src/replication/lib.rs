@@ -111,10 +111,10 @@ impl Default for SenderOptions {
     }
 }
 
-/// Starts a sender for each peer on the current runtime. Takes the queues of orders from `node`, and the queues of report
-/// requests from `inspector`. `urls` (`http://HOST:PORT`, or `https`) are in the configured order. If the node takes part in the
-/// choice of the primary, another task polls each peer for its role report. A sender ends when its node stops; dropping the
-/// returned set ends all tasks at once.
+/// Starts a sender for each peer on the current runtime. Takes the queues of the replica's requests to send (*orders*) from `node`,
+/// and the queues of report requests from `inspector`. `urls` (`http://HOST:PORT`, or `https`) are in the configured order. If the
+/// node takes part in the choice of the primary, another task polls each peer for its role report. A sender ends when its node
+/// stops; dropping the returned set ends all tasks at once.
 pub fn spawn(
     urls: &[String],
     node: &mut RunningNode,

@@ -102,7 +102,7 @@ impl TransferSender {
         Self { id, snapshot, head, after: None, progress, began: now, waits_since: now, span, pin: Some(pin) }
     }
 
-    /// The version vector of the state.
+    /// The version vector of the snapshot that is being transferred.
     pub(super) fn vector(&self) -> &VersionVector {
         &self.head.vector
     }
@@ -120,7 +120,7 @@ impl TransferSender {
         self.waits_since = self.waits_since.max(Instant::now());
     }
 
-    /// Reads the next chunk, of about `bytes`.
+    /// Reads the next chunk of the state transfer. `bytes` is its approximate size.
     pub(super) async fn next(&mut self, push: Push, bytes: usize) -> Result<EncodedChunk, PushFailure> {
         let id = self.id;
         let snapshot = self.snapshot.clone();

@@ -68,6 +68,6 @@ async fn fetch(
     }
 }
 
-/// The pause before the next request, after a node has sent all its ops. Each response becomes one batch of the archive, so this
-/// is also the precision of `restore --until`.
+/// The pause before the next request, after a node has sent all its ops. The archive stores the ops of each response as one unit, so
+/// this is also the precision of `restore --until`.
 pub(crate) const FETCH_PAUSE: Duration = Duration::from_millis(250);

@@ -6,7 +6,7 @@ use super::layers::variable;
 pub(crate) struct Setting {
     /// The key in the file. The key `node_id` has the variable `CAUSEWAY_NODE_ID`.
     pub(crate) key: &'static str,
-    /// The value if no other layer has one.
+    /// The value if neither the file, the environment nor the command line sets one.
     pub(crate) default: Option<&'static str>,
     /// The description in `causeway settings` and docs/operating/configuration.md.
     pub(crate) about: &'static str,

@@ -1,5 +1,5 @@
-//! Checks the servers of a transfer: whether the source has all writes of its peers or its master, and whether the target still has
-//! the keys that were copied to it.
+//! Checks the two servers of `causeway copy`: whether the source has all writes of its peers or its master, and whether the target
+//! still has the keys that were copied to it.
 
 use std::time::{Duration, Instant};
 

@@ -32,7 +32,7 @@ struct ListedKey {
     fingerprint: String,
 }
 
-/// The result of a comparison of several fingerprints.
+/// The result of a comparison of several nodes' fingerprints (the hashes of all their data).
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Verdict {
     /// All have the same ops and the same state.
@@ -75,7 +75,7 @@ impl Fingerprint {
 
 /// Compares the states of the nodes that have the same ops. Nodes with different ops can't be compared.
 pub(super) fn judge<'a>(fingerprints: impl IntoIterator<Item = &'a Fingerprint>) -> Verdict {
-    // For each version vector: the distinct states, each with the index of its first fingerprint.
+    // For each version vector: the distinct hashes of the nodes' data, each with the index of the first node that has reported it.
     let mut by_ops: BTreeMap<&VectorText, Vec<(usize, &str)>> = BTreeMap::new();
     for (position, Fingerprint { vector, fingerprint, .. }) in fingerprints.into_iter().enumerate() {
         let states = by_ops.entry(vector).or_default();

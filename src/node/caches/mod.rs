@@ -1,14 +1,14 @@
 //! Cache databases: their size, their eviction, and the backpressure on writes while they are full. `docs/redis/caches.md`
 //! describes them for users, and [`causeway_protocol::replica`] has the rule by which their commits skip the sync.
 //!
-//! Each node knows the [`size`] of the caches. Above the limit, it deletes the keys that the [`hand`] finds, with ordinary ops. If
-//! the members have different limits, the largest applies. With a limit of 1,000 bytes:
+//! Each node knows the [`size`] of the caches. Above the limit, it deletes the keys that the eviction cursor ([`hand`]) chooses,
+//! with ordinary ops. If the members have different limits, the largest applies. With a limit of 1,000 bytes:
 //!
 //! | size | then |
 //! |---|---|
 //! | above 1,000 | of the nodes that reach each other, the one with the lowest id evicts |
 //! | above 1,040 | every node evicts, because the node with the lowest id may be slow, drained or read-only |
-//! | above 1,080 | writes that add data wait, unless evictions have left an [`allowance`] |
+//! | above 1,080 | writes that add data wait, unless evictions have earned them a credit of bytes (the [`allowance`]) |
 //!
 //! Deleted keys give their disk space back only after a compaction, which itself needs free space. So the caches keep a *headroom*
 //! of free space on top of the disk reserve. When the free space shrinks toward the headroom, the node lowers the size limit. Once
@@ -205,7 +205,7 @@ impl Caches {
         let _ = timeout(max_wait, waiting).await;
     }
 
-    /// Returns the worst [`CacheCapacity`] among this node and the peers that it reaches.
+    /// Returns whether the disks have space for the caches: the worst [`CacheCapacity`] among this node and the peers that it reaches.
     fn least_capacity(&self) -> CacheCapacity {
         let own = *self.capacity.lock();
         let view = self.views.latest();
@@ -216,7 +216,7 @@ impl Caches {
             .fold(own, Ord::max)
     }
 
-    /// Returns the bytes by which the caches exceed their [`hard_limit`].
+    /// Returns the bytes by which the caches exceed their [`hard_limit`], the size above which writes that add data wait.
     fn above_hard_limit(&self) -> u64 {
         self.size.bytes().saturating_sub(hard_limit(self.max_bytes()))
     }
@@ -240,7 +240,7 @@ impl Caches {
         self.is_limited_by_disk() && self.size.bytes() > 0
     }
 
-    /// Calls `commit`, which must store the batch. Then updates the size of the caches, the count of evicted keys, and the
+    /// Calls `commit`, which must store the ops in `batch`. Then updates the size of the caches, the count of evicted keys, and the
     /// [`allowance`]: the bytes that clients may still add to overfull caches.
     pub(crate) fn follow_commit(
         &self,

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 type Bucket = [AtomicU64; 8];
 
-/// The table has one bucket per this many bytes of the caches' limit.
+/// The hash table of recently used keys has one bucket per this many bytes of the caches' size limit.
 const BYTES_PER_BUCKET: u64 = 2_048;
 /// Limits the table to 8 MiB.
 const MAX_BUCKETS: u64 = 1 << 17;

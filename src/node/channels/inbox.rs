@@ -19,7 +19,7 @@ const WRITERS: usize = 2;
 /// When the queued keys and values reach this size, the inbox wakes a writer. A writer also stops taking commands at this size,
 /// so that it can commit them while the other writer stages the next ones.
 const GROUP_BYTES: usize = 16 << 10;
-/// How many commands a writer takes before it checks the timers and the pending disk work again.
+/// How many of the owner's commands a writer thread takes from the inbox before it checks the timers and the pending disk work again.
 const MAX_COMMANDS_IN_A_ROW: usize = 1_024;
 
 #[derive(Default)]
@@ -104,8 +104,8 @@ impl Inbox {
         });
     }
 
-    /// Puts the outcome of a writer's work at the front of the queue. Wakes no writer, because the calling writer takes commands
-    /// next. `writes` is the number of client writes that have waited for that work.
+    /// Puts the result of disk work, such as a commit, at the front of the owner's queue. Wakes no writer thread, because the
+    /// calling one reads the queue next. `writes` is the number of client writes that have waited for that work.
     pub(crate) fn send_outcome(&self, outcome: WorkOutcome, writes: usize) -> Result<(), InboxClosed> {
         self.change(|state| {
             let writes = writes + std::mem::take(&mut state.taken_joins);

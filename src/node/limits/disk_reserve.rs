@@ -146,10 +146,10 @@ pub(crate) struct DiskReserve {
     needed: AtomicU64,
     /// The bytes of new data that [exempt](SpaceDemand::exempt_growth) writes have added since the whole reserve was last free.
     exempt_bytes: AtomicU64,
-    /// Whether a peer's write or state was rejected, and none was accepted since.
+    /// Whether a peer's write or state transfer was rejected, and none was accepted since.
     refuses_peers: AtomicBool,
     /// Whether the node asks its peers for a state transfer, because the disk had no space for their ops at the last check
-    /// ([`DiskShortage::PeerOps`]). The installation of a state clears this.
+    /// ([`DiskShortage::PeerOps`]). A completed state transfer clears this.
     asks_for_state: AtomicBool,
 }
 
@@ -206,9 +206,9 @@ impl DiskReserve {
         self.free.fetch_update(Ordering::Relaxed, Ordering::Relaxed, left).map(drop)
     }
 
-    /// Takes space for an [exempt](SpaceDemand::exempt_growth) write, and returns whether there was enough space. Exempt writes
-    /// together may add only a sixteenth of the reserve as new data. That check is not atomic, so concurrent callers may exceed the
-    /// limit by one write each.
+    /// Takes space for an [exempt](SpaceDemand::exempt_growth) write: one that may use the reserve although it is not a plain
+    /// delete. Returns whether there was enough space. Exempt writes together may add only a sixteenth of the reserve as new data.
+    /// That check is not atomic, so concurrent callers may exceed the limit by one write each.
     fn take_exempt(&self, bytes: u64, growth: u64) -> bool {
         let may_grow = growth == 0 || self.exempt_bytes.load(Ordering::Relaxed) + growth <= self.min_free / 16;
         let is_taken = may_grow && self.subtract(bytes, Spender::Delete.must_leave(self.min_free) * 3 / 2).is_ok();

@@ -21,7 +21,7 @@ pub struct LimitWatch {
     pub refused: Box<dyn Fn() -> u64 + Send>,
 }
 
-/// Watches the limits and the disk of a node.
+/// Logs when a node begins or ceases to reject requests because of a limit or its disk reserve, and when its disk stalls.
 pub struct LimitWorker {
     inspector: Inspector,
     limits: Vec<(LimitWatch, OverloadWatch)>,

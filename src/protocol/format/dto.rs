@@ -48,7 +48,7 @@ struct SharingWriter {
     /// The large byte strings that become buffers of their own, and that the encoder has not reached yet.
     shared: VecDeque<Bytes>,
     pieces: Vec<Bytes>,
-    /// The bytes that were written since the last piece ended. They become the next piece.
+    /// The bytes that were written since the last large byte string. They become the next buffer in `pieces`.
     copied: BytesMut,
 }
 

@@ -112,8 +112,8 @@ impl ReplicaOptions {
     }
 
     /// Returns the limits for applying one op. An op of the consensus group has no memory limit. A node that finds an op too large
-    /// normally gets it by state transfer from a node that has applied it, such as its writer. But the group commits an op before
-    /// any node has applied it, so with a limit, perhaps no node ever would.
+    /// normally gets it by state transfer from a node that has applied it, such as the node that wrote it. But the group commits an
+    /// op before any node has applied it, so with a limit, perhaps no node ever would.
     pub(super) fn scan_limits_of(&self, op: Dot) -> ScanLimits {
         let limits = self.scan_limits();
         if op.origin.node == NodeId::GROUP { ScanLimits { kept_bytes: usize::MAX, ..limits } } else { limits }
@@ -138,7 +138,7 @@ pub(super) fn advance_scans(
     Ok(true)
 }
 
-/// Hands each finished scan to the item of `before` that belongs to the scanned key.
+/// Adds the finished scan of each of an op's bulk deletes to `before`, which has the state of each key before the op.
 pub(super) fn add_scans(
     entries: &[Entry],
     before: &mut OpBefore,

@@ -26,8 +26,9 @@ pub(super) struct PendingAnswer {
 /// The fields of the answer to a push, apart from this node's peer state.
 #[derive(Debug, Default)]
 struct PushOutcome {
-    /// The sender's version vector. The answer reports *implied* ops: ops that this node has although its version vector no longer
-    /// lists their origin. It does so only for the origins in this vector, and for those of the pushed ops (`of_ops`).
+    /// The sender's version vector. This node's own vector drops an origin once a later incarnation of the same node depends on it.
+    /// So the answer separately names this node's last op of each dropped origin (the *implied* ops), but only for the origins in
+    /// the sender's vector, and for those of the pushed ops (`of_ops`).
     sender: VersionVector,
     of_ops: Vec<Origin>,
     missing: Vec<Dot>,

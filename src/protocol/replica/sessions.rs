@@ -27,7 +27,7 @@ impl Replica {
     }
 
     /// Sets `update.ending` for the op `dot`, and counts the writes that have become stale. `ended_before` has the key's siblings
-    /// before the update if the key was [ended](Siblings::is_ended) then, and is `None` otherwise.
+    /// before the update if a deleted session hid the key then (it was [ended](Siblings::is_ended)), and is `None` otherwise.
     pub(super) fn record_ending(&mut self, dot: Dot, ended_before: Option<Siblings>, update: &mut KeyUpdate) {
         let after = &update.siblings;
         let was_stale = |dot| ended_before.iter().flat_map(Siblings::stale).any(|stale| stale.dot == dot);

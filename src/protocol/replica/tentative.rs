@@ -7,8 +7,8 @@
 //! ```
 //!
 //! A tentative entry leaves the replica's keys and log as they are. If its ops are never committed, no node has seen their dots.
-//! The ops belong to [`NodeId::GROUP`], and each term opens a random incarnation of it. So no dot is used twice, even by a
-//! primary whose disk was rolled back.
+//! The ops belong to [`NodeId::GROUP`], a node id that stands for the group. Each term uses a new random incarnation with that id.
+//! So no dot is used twice, even by a primary whose disk was rolled back.
 
 use std::sync::Arc;
 
@@ -38,8 +38,8 @@ pub struct TermWriter {
 
 impl TermWriter {
     pub fn new(seed: Seed) -> Self {
-        // Each term opens a new incarnation of the group. Unlike a node, the group has no limit on its incarnations: a node that
-        // reaches its limit can be replaced by a new node, but the group can't be replaced.
+        // The group has a node id of its own, and each term uses a new incarnation with it. Unlike a node, the group has no limit on
+        // its incarnations: a node that reaches its limit can be replaced by a new node, but the group can't be replaced.
         let own = OwnOps::new(NodeId::GROUP, usize::MAX, Hlc::default());
         Self { own, seed, random: SplitMix64(seed.random), ops: 0 }
     }

@@ -1,4 +1,4 @@
-//! Expiry. All times are cluster time.
+//! Expiry. All times are *cluster time*: the time on which the members' clocks agree.
 
 use causeway_protocol::causality::WallMs;
 use causeway_protocol::types::{Outline, Ttl};

@@ -40,7 +40,7 @@ pub(super) enum LogRecord<'a> {
     },
     /// Ends a commit, which consists of the ops since the previous commit record. Ops without a commit record after them are ignored.
     Commit(CommitRecord),
-    /// The state before the segment, as `format::base` bytes. Only the first record of a segment can be a base.
+    /// The store's state before this segment of the log, as `format::base` bytes. Only the first record of a segment can be a base.
     Base(&'a [u8]),
 }
 

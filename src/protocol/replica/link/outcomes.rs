@@ -170,7 +170,8 @@ impl Links {
     }
 
     /// Stores a peer state, and reports which of this node's own ops the peer has newly received. `implied` is
-    /// [`PushAnswer::implied`] if the peer state came in an answer, and `None` if it came in a push.
+    /// [`PushAnswer::implied`]: ops that the peer has although its version vector no longer lists their origin. It is `None` if the
+    /// peer state came in a push, and not in an answer.
     fn learn(
         &mut self,
         now: Now,

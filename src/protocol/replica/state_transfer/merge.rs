@@ -48,7 +48,8 @@ impl StateMerge {
         self.own.covers(dot) || self.theirs.covers(dot)
     }
 
-    /// Returns the position at which the log continues: after the arrival positions that the merge gives to the peer's siblings.
+    /// Returns the position at which the log continues: after the log positions that the merge gives to the peer's siblings, to
+    /// order them by arrival.
     pub fn position(&self) -> u64 {
         self.arrival + LEAP / 2
     }

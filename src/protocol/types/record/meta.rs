@@ -11,11 +11,12 @@ pub struct Meta {
     /// The start of the key's *life* in which the sibling was written. A life lasts from the key's first write until it expires;
     /// see `view/life.rs`.
     pub since: WallMs,
-    /// The cluster time of the write. It is never earlier than that of any write with the same `since` that the writer had seen.
+    /// The time of the write, by the clock on which the members agree (*cluster time*). It is never earlier than that of any write
+    /// that the writing node had seen, if both writes have the same start time of the key (`since`).
     pub written: WallMs,
     /// The resets that the sibling carries, in the order of their origins.
     pub resets: Vec<Reset>,
-    /// The name of an element, if it is too long for its address.
+    /// The name of an element, if it is too long to be part of the record's storage key.
     pub name: Option<Arc<[u8]>>,
     /// Set on a string if the key had a counter shard that the causal context of the write did not include. Readers then don't use
     /// the string as the start value to which that shard is added.

@@ -36,7 +36,7 @@ impl Keyspace<'_> {
     /// Like [`delete`](Self::delete). In a cache, the delete also removes the values that other nodes write to the key concurrently.
     pub fn invalidate(&mut self, key: &str) -> Result<bool> {
         let had_value = self.delete(key)?;
-        // A key above `MAX_KEY_BYTES` needs no invalidation, because no node can store it.
+        // A key above `MAX_KEY_BYTES` needs no mark that deletes concurrent values, because no node can store such a key.
         if self.op.invalidated.has_key(key) && key.len() <= MAX_KEY_BYTES {
             self.mark(key, Invalidation::Key)?;
         }
@@ -52,8 +52,8 @@ impl Keyspace<'_> {
     pub fn invalidate_database(&mut self, database: usize) -> Result<bool> {
         let is_cache = self.op.invalidated.has(database);
         if is_cache {
-            // The key with the empty name only carries the invalidation. It is not one of the client's keys, so it must not count
-            // against the op's limit on keys.
+            // The key with the empty name only carries the mark that tells peers of the flush. It is not one of the client's keys,
+            // so it must not count against the op's limit on keys.
             self.limits.op_keys = self.limits.op_keys.saturating_add(1);
             self.mark(&stored_key(database, b""), Invalidation::Database)?;
         }
@@ -69,7 +69,7 @@ impl Keyspace<'_> {
         Ok(())
     }
 
-    /// Returns the [`DraftSource`] that the key's draft must have after the current command has changed the key.
+    /// Returns the description ([`DraftSource`]) of the transaction's commands that have changed the key, including the current one.
     pub(super) fn source_of(&self, key: &str) -> DraftSource {
         match self.drafts.get(key) {
             None => DraftSource { order: self.drafts.len(), cause: self.cause, invalidation: None },
@@ -88,8 +88,8 @@ impl Keyspace<'_> {
     }
 
     pub(super) fn change_with_cause(&self, key: &str, draft: Draft) -> Result<Change> {
-        // A read-modify-write of a string keeps its own cause even if other commands of the op have changed the key. Peers need
-        // that cause to detect a lost update.
+        // The op names the command that changed the key (the *cause*). It names a read-modify-write of a string even if other
+        // commands have changed the key, too, because peers need that to detect a lost update.
         let of_commands = if let Edit::Update(cause) = draft.edit { cause } else { draft.source.cause };
         let is_set = matches!(draft.edit, Edit::Set);
         let of_hyperloglog = match draft.edit {

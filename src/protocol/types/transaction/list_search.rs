@@ -47,14 +47,15 @@ struct ListSearch<'a> {
     from: End,
     wanted: &'a [u8],
     max_distance: u64,
-    /// The known segments of this list. The search gives them back to the keyspace when it is dropped.
+    /// The ranges of this list (*segments*) whose values searches have hashed. The search gives them back to the keyspace when it is
+    /// dropped.
     segments: Vec<ListSegment>,
-    /// The index of the segment that `walk` reads. `segments.len()` stands for the rest of the list.
+    /// The index in `segments` of the range that the search is reading. `segments.len()` stands for the rest of the list.
     index: usize,
     walk: Option<Elements<'a>>,
-    /// The hashes of the values that `walk` has read in this segment.
+    /// The hashes of the values that the search has read so far in its current range of the list.
     hashes: Vec<u32>,
-    /// The distance of the next element from the end `from`.
+    /// The number of elements between the list's end at which the search began, and the next element.
     distance: u64,
 }
 
@@ -123,7 +124,7 @@ impl ListSearch<'_> {
         }
     }
 
-    /// Advances to the next segment that may contain the wanted value.
+    /// Skips the ranges of the list (*segments*) that lack the wanted value, according to their recorded hashes and the draft.
     fn skip_segments(&mut self) -> Result<()> {
         let wanted = hash(self.wanted);
         let first = self.index;
@@ -141,7 +142,7 @@ impl ListSearch<'_> {
         Ok(())
     }
 
-    /// Returns the address range from the start of the current segment to the far end of the list.
+    /// Returns the part of the list after the ranges (`segments`) that this search has passed.
     fn rest(&self) -> NameRange {
         let whole = NameRange::of(List).read_from(self.from);
         match self.segments[..self.index].last() {
@@ -150,7 +151,7 @@ impl ListSearch<'_> {
         }
     }
 
-    /// Returns the address range of the current segment.
+    /// Returns the bounds of the current item of `segments`; after the last item, those of the rest of the list.
     fn range(&self) -> NameRange {
         let last = self.segments.get(self.index).map(|segment| Bound::Included(segment.last.clone()));
         match (last, self.from) {

@@ -1,8 +1,8 @@
 //! Reads a key from one keyspace and writes it to another, as `causeway undo` does.
 //!
-//! A collection is copied in *pages*, in the order of its addresses. Clients may write to the collection as soon as its first page
-//! is restored, so a later page never replaces an existing element. The first page of a stream also has the stream's state, from
-//! which a new entry gets its id and its *lane* (the series of entries that one process adds).
+//! A collection is copied in *pages*, in the order in which its elements are stored. Clients may write to the collection as soon as
+//! its first page is restored, so a later page never replaces an existing element. The first page of a stream also has the stream's
+//! metadata, from which a new entry gets its id and its *lane* (the series of entries that one process adds).
 
 use super::draft::{Draft, Edit, Item};
 use super::elements::NewElement;
@@ -16,8 +16,8 @@ use crate::types::record::{
 use crate::types::view::{Element, ShownValue};
 use crate::types::write::ExpiryChange;
 
-/// The overhead in bytes that each key and each element adds to the [weight](SavedKey::weight) of a saved key. It limits how many
-/// short keys and elements fit into one op, and so how long other writes wait for that op.
+/// The overhead in bytes that each key and each element adds to the estimated size ([weight](SavedKey::weight)) of a saved key. It
+/// limits how many short keys and elements fit into one op, and so how long other writes wait for that op.
 const KEY_WEIGHT: usize = 512;
 const ELEMENT_WEIGHT: usize = 128;
 
@@ -52,7 +52,7 @@ pub enum KeyPresence {
     Other,
 }
 
-/// How much of a collection has been copied: the address of the last copied element, or `None` if there is none yet.
+/// How much of a collection has been copied: the encoded name of the last copied element, or `None` if there is none yet.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct SavingProgress(Option<Name>);
 
@@ -70,7 +70,8 @@ fn is_of_state(address: &Name) -> bool {
 }
 
 impl SavedKey {
-    /// The [weight](Self::weight) at which a *page*, one part of a copied collection, ends. It is also a good size for one op.
+    /// The estimated size in bytes ([weight](Self::weight)) at which a *page*, one part of a copied collection, ends. It is also a
+    /// good size for one op.
     pub const FULL_WEIGHT: usize = 512 << 10;
 
     pub fn weight(&self) -> usize {
@@ -118,8 +119,8 @@ impl Keyspace<'_> {
         })
     }
 
-    /// Returns a whole key or the first page of a collection; with `done`, the page after that progress. Also returns the
-    /// progress to pass to the next call, or `None` if the key is complete.
+    /// Returns a whole key, or the next part (*page*) of a collection. `done` says how much of it earlier calls have returned. Also
+    /// returns the progress to pass to the next call, or `None` if the key is complete.
     pub fn save(&self, key: &Key, done: Option<&SavingProgress>) -> Result<Option<(SavedKey, Option<SavingProgress>)>> {
         let Some(Item { value, expiry: ExpiryChange::Keep(expiry) }) = self.get(key)? else { return Ok(None) };
         let saved = |value| SavedKey { key: key.clone(), expiry, value };
@@ -197,7 +198,8 @@ impl Keyspace<'_> {
                 }
             }
             (_, Some(_)) => return Ok(false),
-            // A later page also creates the key if it is missing: workers may have emptied a queue since the first page.
+            // Each part (page) of a collection creates the key if it is missing, because clients may have removed all elements that
+            // the earlier pages restored, as the consumers of a queue do.
             (SavedValue::Page { kind, elements, .. }, None) => {
                 self.fill(&key, kind, elements.into_iter())?;
                 if let Some(Draft { item: Some(filled), .. }) = self.drafts.get_mut(&key) {

@@ -189,7 +189,7 @@ impl Keyspace<'_> {
     pub fn expect_lookups(&self, key: &str, item: Option<&Item>, lookups: usize, name: &[u8]) -> Result<()> {
         const MIN_LOOKUPS: usize = 16;
         const MAX_RECORDS_PER_LOOKUP: u64 = 256;
-        /// The read-ahead must be short: it does not count towards the transaction's limit on work, so the supervisor can't stop it.
+        /// The read-ahead must be short: it does not count towards the transaction's limit on work, so that limit can't stop it.
         const MAX_RECORDS: usize = 512;
         // A lookup counts one unit of work for its name, and one for its record.
         self.expect_work(2 * lookups as u64)?;

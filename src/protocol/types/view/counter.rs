@@ -12,13 +12,13 @@ use super::shown::{KeyValue, Port, ShownValue};
 use crate::causality::Dot;
 use crate::types::record::{DataType, Number, Precision, Sibling, Siblings, Value};
 
-/// Iterates over the counter shards that were written with `string` as their base.
+/// Iterates over the counter shards that were written as increments of the number in `string`.
 fn continuing<'a>(key: &'a Siblings, string: &Sibling) -> impl Iterator<Item = &'a Sibling> {
     key.iter()
         .filter(|sibling| matches!(&sibling.value, Value::CounterShard(shard) if shard.continues == Some(string.dot)))
 }
 
-/// Whether a sibling is a string that an increment has used as its base.
+/// Whether a sibling is a string whose number a client has incremented.
 pub(super) fn is_continued(key: &Siblings, sibling: &Sibling) -> bool {
     sibling.value.string().is_some() && continuing(key, sibling).next().is_some()
 }
@@ -33,9 +33,9 @@ fn base_of(key: &Siblings, port: Port, precision: Precision) -> Option<&Sibling>
     numbers.filter(counts).max_by_key(|number| number.age())
 }
 
-/// Returns the [`Life`] of a string that holds a number and has been incremented. The result takes its start time from the counter
-/// shards of those increments. Otherwise a wrong clock could put the string and the shards into different lives, and so hide one of
-/// them.
+/// Returns the [`Life`] (start, last write and expiry) of a string that holds a number and has been incremented. The result takes
+/// its start time from the counter shards of those increments. Otherwise a wrong clock could put the string and the shards into
+/// different lives, and so hide one of them.
 fn life_of_continued(key: &Siblings, string: &Sibling) -> Life {
     let own = Life::of_plain(string);
     match continuing(key, string).map(Life::of_head).max_by_key(|shard| (shard.since, shard.written)) {
@@ -80,9 +80,9 @@ pub(super) fn counters(key: &Siblings, port: Port) -> [Option<KeyValue<'_>>; 2] 
     legacy::with_old_shards(key, counter(key, life_of, unknown_base), base, life_of)
 }
 
-/// Builds a counter from the siblings of its last [life](super::life). `life_of` returns the life that a sibling describes, or
-/// `None` if the sibling does not belong to this counter. `unknown_base` is a string to whose number the shards are added, although
-/// no increment had seen it.
+/// Builds a counter from the siblings of its last [life](super::life) (the time from a first write until the expiry). `life_of`
+/// returns the life that a sibling describes, or `None` if the sibling does not belong to this counter. `unknown_base` is a string
+/// to whose number the shards are added, although no increment had seen it.
 pub(super) fn counter<'a>(
     key: &'a Siblings,
     life_of: impl Fn(&Sibling) -> Option<Life>,
@@ -105,13 +105,13 @@ pub(super) fn counter<'a>(
     KeyValue::new(Some(shown), members, joined.unwrap_or(own))
 }
 
-/// Joins `shards`, the last [`Life`] of a key's counter shards, with the life of `base`, a number that was written as a string and
-/// that no increment had seen. Returns `None` if they don't form one life.
+/// Merges two lifetimes ([`Life`]): the latest one of a key's counter shards (`shards`), and that of `base`, a number that was
+/// written as a string and that no increment had seen. Returns `None` if one had expired before the other began.
 ///
 /// The shards take part as one unit, so the base can't hide just some of them. HTTP, which shows such a base as a separate value,
 /// and the Redis port therefore agree on which shards are hidden.
 fn life_with_base(shards: Life, base: &Sibling) -> Option<Life> {
-    // If one op has given the same expiry to the base and the shards, treat them as one life, whatever their timestamps say.
+    // If one op has given the same expiry to the string and the counter shards, give them one lifetime, whatever their timestamps say.
     let is_touched = base.expiry.is_set() && base.expiry == shards.expiry;
     let plain = if is_touched { shards } else { Life::of_plain(base) };
     let both = Life::last([shards, plain].into_iter())?;

@@ -112,7 +112,7 @@ impl KeyEvent {
 
 /// The value that the Redis port shows of a key, without the bytes of a string.
 pub struct ShownKey {
-    /// `None` for a string.
+    /// The counter or the collection that the key shows; `None` if it shows a string.
     combined: Option<ShownValue>,
     members: Vec<Dot>,
     expiry: Expiry,
@@ -143,7 +143,7 @@ pub struct KeyTransition<'a> {
     /// When the previous value was due to expire; `None` if the key had no value.
     pub old_end: Option<WallMs>,
     pub after: Option<ShownKey>,
-    /// Whether the key is [ended](Siblings::is_ended) afterwards.
+    /// Whether the key is hidden after the write, because its session was deleted ([ended](Siblings::is_ended)).
     pub is_ended: bool,
     /// Whether all elements that the entry names [have the same score](ShownKey::has_same_score) as before.
     pub keeps_scores: bool,

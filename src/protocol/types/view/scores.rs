@@ -1,14 +1,15 @@
-//! Scores. The record of a member holds its score as the record of a field holds a number: the newest written score, plus a
-//! [counter shard](crate::types::CounterShard) for each origin that added.
+//! The scores of sorted sets. A member's score is stored like a number in a hash field: as the newest written score, plus a
+//! [counter shard](crate::types::CounterShard) for each origin that has incremented it.
 //!
 //! Rounding must not depend on the order of additions, and a single node must compute the same scores as Redis. So a counter shard
 //! holds by how much its origin has changed the score, as two `f64` whose sum is exact, and readers round only once.
 //!
 //! The *score index* orders the members. Each node derives it for itself, like the [element counts](crate::types::ElementCounts):
 //! code that stores the record of a member also stores its [`score_index_changes`]. A member's siblings count only if they belong to
-//! the key's last [life](super::life), and the member's record can't tell which life that is. So the index lists a member once for
-//! each life in its record, and readers skip the scores that are not shown. Most members have one life. The index then holds only
-//! the [sum](summed) of their siblings, so reading a range does not get slower as each restart of a node adds a counter shard.
+//! the key's last [life](super::life) (the time from a first write until the expiry), and the member's record can't tell which life
+//! that is. So the index lists a member once for each life in its record, and readers skip the scores that are not shown. Most
+//! members have one life. The index then holds only the [sum](summed) of their siblings, so reading a range does not get slower as
+//! each restart of a node adds a counter shard.
 
 use std::collections::BTreeMap;
 
@@ -108,7 +109,7 @@ impl ScoreChange {
         Number::Whole((u128::from(self.high.to_bits()) << 64 | u128::from(self.low.to_bits())).cast_signed())
     }
 
-    /// Encodes a score for the `base` field of a counter shard.
+    /// Encodes the score to which a counter shard's increments are added, for the shard's field `base`.
     pub(crate) fn base(score: Score) -> Number {
         score.get().to_bits().cast_signed().into()
     }
@@ -159,21 +160,21 @@ fn rounded_score(record: &Siblings, counts: &impl Fn(&Sibling) -> bool) -> Optio
     }
     let base = newest.map_or(0.0, |base| f64::from_bits(base.number.truncated() as u64));
     sum.add(base);
-    // With an infinite base, the sum is NaN, and the score is the base itself.
+    // If the increments are added to an infinite score (`base`), this summation gives NaN. The score then stays infinite.
     let score = Score::new(sum.take_rounded()).or(Score::new(base)).unwrap_or(Score::ZERO);
     Some((score, sum.is_zero()))
 }
 
-/// Iterates over the addresses of a member in the score index: one for each [life](super::life) of the key from which the member's
-/// record has values. Some may be equal.
+/// Iterates over the names under which the score index lists a member of a sorted set. There is one for each [life](super::life) of
+/// the key (from a first write until the expiry) in which one of the record's values was written. Some may be equal.
 fn listings(member: &Name, record: &Siblings) -> impl Iterator<Item = Name> {
     let lives = record.values().map(|sibling| sibling.meta().since);
     let distinct = lives.clone().enumerate().filter(move |(at, life)| !lives.clone().take(*at).any(|it| it == *life));
     distinct.filter_map(|(_, life)| Some(member.by_score(score(record, |sibling| sibling.meta().since >= life)?)))
 }
 
-/// Returns a member's record as the score index stores it. If the member's name is too long for an address, the siblings carry the
-/// whole name; the index leaves it out.
+/// Returns a member's record as the score index stores it. If the member's name is too long to be part of the record's storage key,
+/// the siblings carry the whole name; the index leaves it out.
 pub(super) fn for_index(member: &Name, record: &Siblings) -> Siblings {
     if member.short().is_some() {
         return record.clone();
@@ -185,8 +186,8 @@ pub(super) fn for_index(member: &Name, record: &Siblings) -> Siblings {
     record.with(siblings)
 }
 
-/// If all values of a member's record belong to one [life](super::life) of the key, reduces the record to a single sibling: a copy
-/// of the newest value that holds the total score.
+/// If all values of a member's record belong to one [life](super::life) of the sorted set (from a first write until the expiry),
+/// reduces the record to a single sibling: a copy of the newest value that holds the total score.
 ///
 /// A bulk delete that covers all values of the member covers this sibling, too. A delete that covers only some of the values
 /// rewrites the member's records in the score index.

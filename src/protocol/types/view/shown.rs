@@ -97,12 +97,12 @@ pub(crate) enum Port {
 
 /// One value of a key, which may have expired.
 pub(crate) struct KeyValue<'a> {
-    /// The counter or the collection that the siblings in `members` form together. `None` for a string or a union of HyperLogLogs:
+    /// The counter or the collection that this value's siblings form together. `None` for a string or a union of HyperLogLogs:
     /// these are built only on demand, because the store might not have loaded their bytes.
     pub(crate) combined: Option<ShownValue>,
     /// The siblings that form the value, in order of arrival.
     pub(crate) members: Vec<&'a Sibling>,
-    /// The newest sibling in `members`, not counting renewals (siblings that only set an expiry).
+    /// The newest of the siblings that form the value, not counting renewals (siblings that only set an expiry).
     pub(crate) newest: &'a Sibling,
     pub(crate) life: Life,
 }
@@ -165,8 +165,8 @@ impl<'a> KeyValue<'a> {
         self.combined.or_else(|| ShownValue::of_string(&self.newest.value))
     }
 
-    /// Returns one sibling that represents the whole value. It has the dot of `newest`, and the latest `arrival` among the siblings
-    /// in `members`, not counting renewals (siblings that only set an expiry).
+    /// Returns one sibling that represents the whole value. It has the dot of the value's newest sibling, and the log position
+    /// (`arrival`) of the one that reached this node last. Siblings that only set an expiry don't count.
     pub(super) fn into_sibling(self) -> Option<Sibling<ShownValue>> {
         let written = self.members.iter().filter(|member| !member.value.is_renewal());
         let arrival = written.map(|member| member.arrival).max().unwrap_or(0);

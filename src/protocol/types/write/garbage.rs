@@ -1,4 +1,4 @@
-//! Reaps the [garbage](crate::types::DueGarbage) of a key.
+//! Reaps the [garbage](crate::types::DueGarbage) of a key, such as its expired values, tombstones and resets.
 
 use super::builder::{EntryBuilder, PreparedEntry};
 use super::next_op::Replacement;
@@ -54,8 +54,8 @@ pub(super) fn remove(
     let waits = |sibling: &Sibling| may_have_scores && sibling.value == Value::Head(CollectionType::SortedSet);
     let is_garbage = |sibling: &Sibling| garbage.takes_from_key(key, sibling, &element_counts) && !waits(sibling);
     let mut replacement = entry.next.discard(key, |sibling| is_spent(sibling) || is_garbage(sibling));
-    // Drop a reset only if its retention time has ended by the reap horizon, which can lag behind cluster time. The node used the
-    // same horizon to decide that the reset's tombstone is due.
+    // Drop a reset only if its retention time has ended by `horizon`, the time up to which this node may reap. That can lag behind
+    // the current time. The node used the same horizon to decide that the tombstone with this reset may be reaped.
     replacement.resets.retain(|reset| reset.kept_until() > horizon.at || key.has_shard_of(reset));
     if replacement.dots.is_empty() && !takes_elements {
         return Ok(None);

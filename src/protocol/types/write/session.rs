@@ -6,7 +6,7 @@ use crate::types::record::{CreationDotChange, CreationDots, Siblings, Value};
 #[derive(Clone, Copy)]
 pub(crate) struct SessionWrite {
     /// Whether this node's settings list the key's database as a session database. If not, a write stores no creation dots in its
-    /// sibling. A delete still ends the creation dots that the key has.
+    /// sibling. A delete still removes the creation dots that the key has.
     pub(crate) is_listed: bool,
     pub(crate) marks: SessionMarks,
 }

@@ -208,8 +208,8 @@ impl ScriptRun<'_, '_, '_> {
             self.growth.get_or_insert(Growth::AfterDelete);
         }
         if spec.has(Flag::CountsKeys) {
-            // This command needs the number of keys. Admission counts them before it grants a long permit, so ask for such a
-            // permit.
+            // This command needs to know how many keys are stored. Admission computes that number before it grants a long permit, so
+            // ask for such a permit.
             supervisor.require_long()?;
         }
         if session.resp != resp {

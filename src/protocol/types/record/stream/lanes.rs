@@ -1,14 +1,14 @@
 //! Lanes. The entries that one process adds to a stream are a *lane*. Their ids grow, and every node gets them in this order. So
-//! one id for each lane says which entries a group has delivered, however late a lane arrives:
+//! one id for each lane says which entries a consumer group has delivered, however late a lane arrives:
 //!
 //! ```text
 //! entries   1a  2b  3a  4b  5a      the stream's lanes: a through 5, b through 4
 //! group     a through 5             b has arrived late: 2 and 4 are next
 //! ```
 //!
-//! Each restart of a node begins a new lane. So that writes don't grow with the number of restarts, the note of a stream's state or
-//! of a group has only the last lane of each node. The others move to the *old lanes*, a separate note that seldom changes. A lane
-//! may be in both notes; then the copy that is further ahead counts.
+//! Each restart of a node begins a new lane. So that writes don't grow with the number of restarts, the metadata record (*note*) of
+//! a stream or of a group has only the last lane of each node. The others move to the *old lanes*, a separate note that seldom
+//! changes. A lane may be in both notes; then the copy that is further ahead counts.
 
 use std::collections::BTreeMap;
 
@@ -51,7 +51,8 @@ impl Lanes {
         self.list.binary_search_by_key(&id, |lane| lane.id).ok().map(|index| self.list[index])
     }
 
-    /// Inserts `lane`. If a lane with its id exists, advances that lane at least as far as `lane`.
+    /// Inserts `lane`, the progress of the stream entries that one process adds. If a lane with its id exists, advances that lane at
+    /// least as far as `lane`.
     pub(crate) fn raise(&mut self, lane: Lane) {
         match self.list.binary_search_by_key(&lane.id, |lane| lane.id) {
             Ok(index) => {
@@ -71,7 +72,7 @@ impl Lanes {
         self
     }
 
-    /// Removes and returns the old lanes, if there are any: all but the last lane of each node.
+    /// Removes and returns all but the last lane (one process's series of stream entries) of each node; `None` if there are no others.
     pub(crate) fn take_old(&mut self) -> Option<Self> {
         if self.list.len() < 2 {
             return None;

@@ -1,4 +1,4 @@
-//! The entries of a stream, and its state.
+//! The entries of a stream, and its *state*: metadata such as its last id.
 
 use std::ops::RangeInclusive;
 
@@ -32,7 +32,7 @@ impl Keyspace<'_> {
         Ok(self.len(key, Stream)?.saturating_sub(notes))
     }
 
-    /// Returns the state of a stream, or the default state if the stream does not exist.
+    /// Returns a stream's metadata, such as its last id, or the defaults if the stream does not exist.
     pub fn stream_state(&self, key: &str) -> Result<StreamState> {
         Ok(self.note(key, STATE)?.unwrap_or_default())
     }
@@ -42,7 +42,7 @@ impl Keyspace<'_> {
         self.put_note(key, STATE, &state)
     }
 
-    /// Writes the stream's state if it is missing, so that the stream exists even without entries and groups.
+    /// Writes the stream's metadata record if it is missing, so that the stream exists even without entries and groups.
     pub(super) fn keep_stream(&mut self, key: &str) -> Result<()> {
         if self.element(key, Stream, STATE)?.is_some() { Ok(()) } else { self.put_state(key, StreamState::default()) }
     }
@@ -119,8 +119,8 @@ impl Keyspace<'_> {
         let writer = NoteKind::Writer.name(&[&self.op.process.to_be_bytes()]);
         if let Some(id) = self.note(key, &writer)? {
             let lane = match state.lanes.get(id) {
-                // The stream's state keeps only the last lane of each node. If it lacks this process's lane, another lane of this
-                // node has taken its place. So look in the separate note that holds the old lanes.
+                // A lane is one process's series of entries. `state` keeps only the last lane of each node, so another lane of this
+                // node has taken the place of this one. Look in the separate record that holds the older lanes.
                 None => self.all_lanes(key, state)?.get(id),
                 recent => recent,
             };

@@ -26,7 +26,7 @@ fn decoded<T: for<'b> Decode<'b, ()>>(bytes: &[u8]) -> Result<T> {
     decode_note(bytes).ok_or_else(|| KeyspaceError::Unreadable("a record of a stream is malformed".into()))
 }
 
-/// Returns the address range for a range of ids. `name` converts an id to the name of its element.
+/// Returns the range of encoded element names for a range of stream ids. `name` converts an id to the name of its element.
 fn addresses<N: AsRef<[u8]>>(ids: RangeInclusive<StreamId>, name: impl Fn(StreamId) -> N) -> NameRange {
     let address = |id: &StreamId| Name::new(Stream, name(*id).as_ref());
     NameRange::inclusive(address(ids.start()), address(ids.end()))
@@ -56,8 +56,9 @@ impl Keyspace<'_> {
         Ok(old.unwrap_or_default().merged(recent))
     }
 
-    /// Moves the [`Lanes`] of each node's earlier processes from `lanes` to the record `old_lanes_name`, so that `lanes` does not
-    /// grow with each restart. The caller must write the record that holds `lanes`.
+    /// Moves the [`Lanes`] of each node's earlier processes (a lane tracks the entries that one process has added) from `lanes` to
+    /// the record `old_lanes_name`, so that `lanes` does not grow with each restart. The caller must write the record that holds
+    /// `lanes`.
     fn retire_lanes(&mut self, key: &str, old_lanes_name: &[u8], lanes: &mut Lanes) -> Result<()> {
         let Some(old) = lanes.take_old() else { return Ok(()) };
         let before: Lanes = self.note(key, old_lanes_name)?.unwrap_or_default();
