@@ -45,7 +45,7 @@ pub(crate) struct GroupContext {
     /// Whether this node, as a new primary, must wait before it proposes entries, because it still lacks some writes that
     /// [ran without a quorum](crate::rules::side).
     pub(crate) awaits_side: watch::Sender<bool>,
-    /// Whether this node has relayed a call since the driver's last tick.
+    /// Whether this node has relayed a call since the *driver*, the task that makes its decisions about the group, last ran.
     pub(crate) has_relayed: AtomicBool,
     is_suspended: AtomicBool,
     replica: watch::Receiver<Arc<View>>,

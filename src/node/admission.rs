@@ -190,7 +190,8 @@ impl Admission {
                 self.disk_reads.load_for_ops(ops).await?;
             }
             RequestKind::Committed(ops) => self.disk_reads.load_for_ops(ops).await?,
-            // After the last chunk, the node replays its recent ops on the new state. Any of them may be a large write.
+            // After the last chunk of a state transfer, the node replays its recent ops on the new copy of its keys. Any of these
+            // ops may be a large write.
             RequestKind::Chunk { is_last: true } => {
                 permit.memory = Some(Box::pin(self.memory_pool.reserve_for_unknown_write()).await);
             }

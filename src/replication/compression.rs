@@ -24,7 +24,8 @@ pub(super) const MAX_BYTES: usize = 16 << 20;
 const LEVEL: i32 = 1;
 const MAGIC: [u8; 4] = zstd::zstd_safe::MAGICNUMBER.to_le_bytes();
 
-/// An exchange counts as slow if it takes longer than `FAST_ROUND_TRIP` plus the time to send its plain body at `FAST_BYTES_PER_SECOND`.
+/// An exchange (a request and its response) counts as slow if it takes longer than `FAST_ROUND_TRIP` plus the time to send its plain
+/// body at `FAST_BYTES_PER_SECOND`.
 const FAST_ROUND_TRIP: Duration = Duration::from_millis(5);
 const FAST_BYTES_PER_SECOND: f64 = 50e6;
 
@@ -47,8 +48,8 @@ impl CompressionChoice {
         pays && (MIN_BYTES..=MAX_BYTES).contains(&bytes)
     }
 
-    /// Records an exchange whose body had `bytes` before compression and `sent_bytes` on the wire. `network_time` is `None` if
-    /// the exchange failed, or its response had no processing time.
+    /// Records an exchange (a request and its response) whose request body had `bytes` before compression and `sent_bytes` on the
+    /// wire. `network_time` is `None` if the exchange failed, or its response had no processing time.
     pub(super) fn record(&mut self, bytes: usize, sent_bytes: usize, network_time: Option<Duration>) {
         let Some(time) = network_time else { return };
         let seconds_if_plain = time.as_secs_f64() * bytes as f64 / sent_bytes as f64;

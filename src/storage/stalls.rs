@@ -15,15 +15,15 @@ pub const MAX_DISK_WAIT: Duration = Duration::from_secs(10);
 
 /// A wait that lasts longer than this is a *long wait*. A peer's push times out after the same time.
 const LONG_WAIT: Duration = Duration::from_secs(2);
-/// The disk counts as slow while two consecutive waits of more than `LONG_WAIT` have both ended within this time. A single long wait
-/// proves little, because the process may have been frozen.
+/// The disk counts as slow while two consecutive waits for it of more than `LONG_WAIT` have both ended within this time. A single
+/// long wait proves little, because the process may have been frozen.
 const SLOW_FOR: Duration = Duration::from_secs(20);
 
 #[derive(Debug, Default)]
 pub struct DiskWaits {
     /// The last two long waits that did not overlap, the older one first.
     long_waits: Mutex<[Option<Range<Instant>>; 2]>,
-    /// The start time of each wait that is in progress.
+    /// The start time of each wait for the disk that is in progress.
     starts: Mutex<Vec<Instant>>,
 }
 
@@ -47,7 +47,7 @@ impl DiskWaits {
         work()
     }
 
-    /// Returns how long the oldest wait has lasted, if it is a stall.
+    /// Returns how long the oldest wait for the disk has lasted, if that is long enough for the disk to count as stalled.
     pub fn stall(&self) -> Option<Duration> {
         self.stall_at(Instant::now())
     }

@@ -18,9 +18,9 @@ use crate::output::{self, counted};
 const FIRST_PAUSE: Duration = Duration::from_secs(1);
 const LONGEST_PAUSE: Duration = Duration::from_secs(300);
 
-/// How long a downloaded backup may wait for the agent to fetch the ops that the backup includes. The archive may reach a point
-/// where it has all writes of a majority of the members up to this long after the backup, and still lack some of those ops. The
-/// agent then considers them lost, and discards the backup.
+/// How long a downloaded backup may wait for the agent to fetch the ops that the backup includes. Once the archive has all writes
+/// that a majority of the members had this long after the backup, any op that is still missing counts as lost. The agent then
+/// discards the backup.
 const LOST_AFTER_MS: u64 = 60_000;
 
 type ChainDownload = Box<(BegunChain, BackupHead)>;

@@ -12,7 +12,7 @@ use jiff::tz::{AmbiguousOffset, TimeZone};
 use crate::clock;
 use crate::output;
 
-/// How far the cluster's time may be ahead of this machine's clock.
+/// How far a time in an archive or on the command line may be ahead of this machine's clock before it counts as being in the future.
 pub(super) const CLOCK_TOLERANCE_MS: u64 = 60_000;
 
 pub(super) fn shown(time: WallMs) -> String {

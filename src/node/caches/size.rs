@@ -114,7 +114,7 @@ impl CacheSize {
         Ok(())
     }
 
-    /// Calls `commit`, which must store these appends, and adds the resulting change to the size.
+    /// Calls `commit`, which must store these ops (`appends`), and adds the resulting change to the size.
     pub(crate) fn follow_commit(
         &self,
         own: NodeId,

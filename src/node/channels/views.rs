@@ -52,8 +52,8 @@ pub struct Views {
     inbox: Arc<Inbox>,
     /// The zero of the replica's monotonic time.
     epoch: std::time::Instant,
-    /// When the replica last got [`Input::Hurry`], as the monotonic time divided by [`BEAT_MS`]. One such input in each interval of
-    /// that length is enough.
+    /// When the replica was last told to push ops without delay ([`Input::Hurry`]), as the monotonic time divided by [`BEAT_MS`].
+    /// One such input in each interval of that length is enough.
     hurried_beat: AtomicU64,
     /// Wakes the worker that syncs the log.
     pub(crate) sync_requests: Arc<Notify>,

@@ -86,7 +86,7 @@ impl Committer {
             Work::CheckDirectory => WorkOutcome::DirectoryCheck(self.check_directory()),
             Work::DropDamagedLog => WorkOutcome::Trim(attempt(|| self.storage.disk().drop_damaged_log())),
             Work::Install { builder } => {
-                // The installation may replay a large op, which needs the memory of the write buffers.
+                // Installing the result of a state transfer may replay a large op, which needs the memory of the write buffers.
                 self.free_write_buffers();
                 WorkOutcome::Install(attempt(|| self.storage.disk().install(builder).map(Box::new)))
             }

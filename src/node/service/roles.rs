@@ -101,7 +101,7 @@ impl Roles {
         has_answered_push.then_some(PeerNews::Outsider(NodeId(report.node)))
     }
 
-    /// Returns the report for this node's peers.
+    /// Chooses the Sentinel roles again, and returns the report from which this node's peers choose theirs.
     pub fn report(&self) -> RoleReport {
         self.choose(|_| {})
     }

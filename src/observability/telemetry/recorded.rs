@@ -11,7 +11,7 @@ use causeway_protocol::replica::{Op, OpRange, TraceContext};
 use causeway_storage::BatchLimit;
 use parking_lot::Mutex;
 
-/// The fields of a sampled op that its spans need.
+/// An op whose trace is sampled, reduced to the fields that its spans need.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct SampledOp {
     pub(super) dot: Dot,
@@ -46,10 +46,10 @@ impl SampledOp {
     }
 }
 
-/// How many ops are remembered.
+/// How many of this node's recent ops the cache covers.
 const MAX_CACHED: usize = 16_384;
 
-/// The most ops that one look-up copies from memory. Writes wait while the look-up holds the lock.
+/// The most ops that one read copies out of the cache. Writes wait while that read holds the cache's lock.
 const MAX_BATCH: usize = 256;
 
 /// How many ops are read from the log at a time.
@@ -60,7 +60,7 @@ const READ: BatchLimit = BatchLimit { ops: 256, bytes: 1 << 20 };
 const MAX_SEARCHED: u64 = 256;
 const MAX_LINKED: usize = 33;
 
-/// Finds sampled ops in the cache, or else in the log.
+/// Finds the ops whose traces are sampled: in the cache of recent ops, or else in the log.
 #[derive(Default)]
 pub(super) struct RecordedOps {
     recent: Mutex<RecentOps>,
@@ -79,7 +79,7 @@ impl RecordedOps {
         self.recent.lock().record(op);
     }
 
-    /// Returns the first sampled ops in these ranges, at most [`MAX_LINKED`].
+    /// Returns the first ops in these ranges whose traces are sampled, at most [`MAX_LINKED`].
     pub(super) fn first_of(&self, ranges: &[OpRange]) -> Vec<SampledOp> {
         let mut found = Vec::new();
         let mut left = MAX_SEARCHED;
@@ -95,7 +95,7 @@ impl RecordedOps {
         found
     }
 
-    /// Returns the sampled ops in a range. The iterator fetches them in batches, and holds no lock in between.
+    /// Returns those ops in a range whose traces are sampled. The iterator fetches them in batches, and holds no lock in between.
     pub(super) fn in_range(&self, mut range: OpRange) -> impl Iterator<Item = SampledOp> {
         let batches = std::iter::from_fn(move || {
             let rest = (range.count() > 0).then_some(range)?;
@@ -107,8 +107,8 @@ impl RecordedOps {
         batches.flatten()
     }
 
-    /// Reads the start of a range from the log. Returns the sampled ops, and the last counter that the read has covered. Ops that
-    /// are missing or can't be read get no spans.
+    /// Reads the start of a range from the log. Returns the ops whose traces are sampled, and the last counter that the read has
+    /// covered. Ops that are missing or can't be read get no spans.
     fn read(&self, range: OpRange) -> (Vec<SampledOp>, u64) {
         let Some(handle) = self.handle.get() else { return (Vec::new(), range.last) };
         match handle.disk().ops(&[range], READ) {
@@ -125,7 +125,7 @@ impl RecordedOps {
     }
 }
 
-/// A range of one origin's ops, and the sampled ops in that range.
+/// A range of one origin's ops, and those ops in it whose traces are sampled.
 #[derive(Debug, Default)]
 struct RecentOps {
     window: Option<OpRange>,

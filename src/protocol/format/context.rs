@@ -1,9 +1,10 @@
 //! The text in which clients carry a [`CausalContext`]. It is opaque, safe in headers and URLs (base64url
 //! without padding), and short: 16 to 20 bytes per origin after a read.
 //!
-//! The payload of the [`frame`] is a shape byte and the *wait* vector. The *seen* vector and its dots follow, unless
-//! they equal the *wait* vector, as after a read. A vector or list is a count and that many dots; a dot is the node
-//! (varint), the incarnation (8 bytes, big endian) and the counter (varint, LEB128). A context has exactly one text.
+//! The payload of the [`frame`] is a shape byte and the *wait* vector (the ops that a node must have before it answers). The *seen*
+//! vector and its dots (the ops whose values the client's writes replace) follow, unless they equal the *wait* vector, as after a
+//! read. A vector or list is a count and that many dots; a dot is the node (varint), the incarnation (8 bytes, big endian) and the
+//! counter (varint, LEB128). A context has exactly one text.
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;

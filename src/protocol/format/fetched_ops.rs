@@ -18,7 +18,7 @@ pub struct FetchedOps {
     pub cluster: String,
     #[n(1)]
     pub node: NodeId,
-    /// A cluster time at which the node had all ops of this response.
+    /// A time, by the clock on which the members agree (*cluster time*), at which the node had all ops of this response.
     #[n(2)]
     pub time: WallMs,
     #[n(3)]
@@ -33,7 +33,7 @@ pub struct FetchedOps {
     /// The node has all ops that a majority of the members had at this time; 0 if it does not know such a time.
     #[n(6)]
     pub horizon: WallMs,
-    /// Like `horizon`, for all members.
+    /// The node has all ops that any member had at this time; 0 if it does not know such a time.
     #[n(7)]
     pub horizon_of_all: WallMs,
     /// The addresses of the unreachable peers.
@@ -49,13 +49,13 @@ pub struct FetchedOps {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(index_only)]
 pub enum OpSupply {
-    /// The response has all synced ops that the vector lacks.
+    /// The response has all synced ops that the client's version vector lacks.
     #[n(0)]
     All,
-    /// The response has only the first ops that the vector lacks. The client must ask again for the rest.
+    /// The response has only the first ops that the client's version vector lacks. The client must ask again for the rest.
     #[n(1)]
     Partial,
-    /// The log no longer has all ops that the vector lacks, so a retry at this node can't succeed.
+    /// The log no longer has all ops that the client's version vector lacks, so a retry at this node can't succeed.
     #[n(2)]
     Trimmed,
     /// The client's vector includes ops that the node has not synced. The node may still receive or sync them.

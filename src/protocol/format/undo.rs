@@ -19,7 +19,7 @@ pub const TRACE: TraceContext = TraceContext { trace_id: *b"causeway undo op", s
 pub struct UndoRequest {
     /// The ops that `causeway undo` has checked. None of them changes one of `keys` after the mistaken op that is being undone.
     pub checked: VersionVector,
-    /// No key appears twice.
+    /// The keys to restore. No key appears twice.
     pub keys: Vec<SavedKey>,
 }
 

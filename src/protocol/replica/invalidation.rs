@@ -94,9 +94,9 @@ impl Suspects {
         self.postponed = self.postponed.union(caches);
     }
 
-    /// Updates the suspects for the members' current cache settings: drops those that no longer apply, postpones the clean-up of
-    /// unconfirmed caches, and resumes it for confirmed ones. See "Members whose settings are unknown" at the top of this module.
-    /// `staged` has all ops of this node's log.
+    /// Updates the record of possibly stale values for the members' current cache settings, and drops what no longer applies.
+    /// Postpones the clean-up of a cache until all members have reported it as a cache, and then resumes it. See "Members whose
+    /// settings are unknown" at the top of this module. `staged` has all ops of this node's log.
     pub(super) fn adjust(&mut self, caches: CacheAgreement, staged: &VersionVector) {
         let unconfirmed = caches.named.without(caches.confirmed);
         self.flushed.retain(|database, _| caches.undisputed.has(*database));
@@ -144,10 +144,10 @@ impl SuspectSearch<'_> {
         record.unpacked().deletable().any(|dot| self.is_suspect(key, dot))
     }
 
-    /// Whether the search must read a collection's elements, because they may be [suspect](Suspects) even if nothing in the key's
-    /// own record is. That is possible after a state transfer: the key's record may have only a sibling that a peer wrote, while
-    /// this node wrote some of the elements. It is not possible after a `FLUSHDB`. The key's record then keeps a suspect sibling
-    /// until the next write to the collection replaces it, and that write causes a clean-up.
+    /// Whether the scan for stale values must read a collection's elements, because they may be [stale](Suspects) even if nothing in
+    /// the key's own record is. That is possible after a state transfer: the key's record may have only a sibling that a peer wrote,
+    /// while this node wrote some of the elements. It is not possible after a `FLUSHDB`. The key's record then keeps a possibly
+    /// stale sibling until the next write to the collection replaces it, and that write causes a clean-up.
     fn may_hide_suspect(&self, key: &str, siblings: &Siblings) -> bool {
         self.merged_in(database_of(key)).is_some() && !siblings.element_counts.is_empty()
     }
@@ -198,8 +198,8 @@ impl View {
     pub fn suspect_search(&self, own: NodeId) -> Option<SuspectSearch<'_>> {
         let Suspects { flushed, merged, .. } = &self.suspects;
         // Wait until the op that empties the database (`FLUSHDB`) is visible; in the log, it comes right after the ops of `before`.
-        // An earlier search would also find the keys that this op deletes. Their clean-up could then delete values that clients
-        // write to these keys after the `FLUSHDB`.
+        // A scan for stale values that ran sooner would also find the keys that this op deletes. Their clean-up could then delete
+        // values that clients write to these keys after the `FLUSHDB`.
         let has_flush = |before: &VersionVector| self.includes(before) && self.vector != *before;
         let is_visible = flushed.values().all(has_flush) && merged.iter().all(|ops| self.includes(ops));
         let search =
@@ -239,7 +239,8 @@ impl Replica {
         }
     }
 
-    /// Schedules a clean-up for the keys that a search has found, unless their possibly stale values were overwritten meanwhile.
+    /// Schedules a clean-up for the keys that a scan for stale values has found, unless their possibly stale values were overwritten
+    /// meanwhile.
     pub(super) fn record_found_keys(&mut self, mut keys: Vec<Key>, states: &dyn KeyStates) {
         let search = self.suspect_search();
         keys.retain(|key| {

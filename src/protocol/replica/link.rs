@@ -40,7 +40,8 @@ const RESEND_AFTER_MS: u64 = 1_000;
 const FORWARD_STAGGER_MS: u64 = 100;
 const MAX_FORWARD_STAGGER_MS: u64 = 1_000;
 
-/// How long an [`Input::Relaying`](super::Input::Relaying) lasts.
+/// After an [`Input::Relaying`](super::Input::Relaying), this node forwards the ops of other nodes without the usual delay for this
+/// long.
 const RELAYING_MS: u64 = 1_000;
 
 /// How many earlier processes of a peer are remembered, so that delayed peer states from those processes are recognized.
@@ -51,7 +52,7 @@ const MAX_OLD_BOOTS: usize = 8;
 pub(super) struct Links {
     links: Vec<Link>,
     options: ReplicaOptions,
-    /// The time of the last [`Input::Hurry`](super::Input).
+    /// When a client last began to wait for peers to have this node's ops ([`Input::Hurry`](super::Input)).
     hurried: Option<MonoMs>,
     /// Until this time, the links forward the ops that other nodes wrote without the usual delay, because this node is a relay.
     relays_until: MonoMs,
@@ -63,7 +64,7 @@ pub(super) struct Links {
 #[derive(Debug, Default)]
 struct Link {
     node: Option<NodeId>,
-    /// Whether the id is configured. If not, `node` is the id that the address answered with first.
+    /// Whether the settings give the peer's node id. If not, `node` is the id in the first answer from the peer's address.
     configured: bool,
     progress: Option<PeerProgress>,
     horizon: PeerHorizon,
@@ -115,8 +116,9 @@ struct Link {
 #[derive(Clone, Copy, Debug)]
 struct SentOps {
     last: u64,
-    /// When the peer received the first of these ops. The resend timer starts here. If it started at the peer's last progress
-    /// ([`OriginLag::since`]), which may be long ago, it could have run out already, and each answer would cause a resend.
+    /// When the peer received the first of the ops that were sent to it, but that it has not applied yet. The resend timer starts
+    /// here. If it started at the peer's last progress ([`OriginLag::since`]), which may be long ago, it could have run out already,
+    /// and each answer would cause a resend.
     since: MonoMs,
 }
 
@@ -196,8 +198,8 @@ impl Link {
             answered |= old.answered;
             let newer: BTreeSet<Origin> = implied.iter().map(|dot| dot.origin).collect();
             implied.extend(old.implied.into_iter().filter(|dot| !newer.contains(&dot.origin)));
-            // Drop each implied op if this node knows enough about earlier incarnations to see by itself that the peer's vector
-            // covers that op.
+            // `implied` lists ops that the peer has, but that its vector covers only through a later incarnation of their node. Drop
+            // each op for which this node knows enough about the incarnations to derive that by itself.
             implied.retain(|dot| !ancestry.covers(&peer_state.vector, *dot));
         }
         let boot = peer_state.boot;
@@ -339,8 +341,8 @@ impl Links {
             .filter_map(|link| Some(&link.progress.as_ref()?.peer_state))
     }
 
-    /// Yields one item for each peer. If the peer is [current](PeerFlow::Current), the item is its newest peer state whose ops have
-    /// all arrived at this node. Otherwise the item is `None`.
+    /// Yields one item for each peer. If this node has all ops that the peer had a moment ago ([`PeerFlow::Current`]), the item is
+    /// the peer's newest peer state whose ops have all arrived here. Otherwise the item is `None`.
     pub(super) fn current_peer_states(&self, now: MonoMs) -> impl Iterator<Item = Option<&PeerState>> {
         let period_ms = self.digest_period_ms();
         self.links.iter().map(move |link| {

@@ -71,12 +71,13 @@ impl Write {
     }
 }
 
-/// Whether an op with an idempotency key needs [`Op::request`].
+/// Whether an op with an idempotency key must store the data for answering a repeated request ([`Op::request`]).
 pub(super) fn needs_request_record(entries: &[Entry]) -> bool {
     entries.iter().any(|entry| entry.min_protocol() > MinProtocol::V1)
 }
 
-/// Whether an entry that replaces all siblings of its key can be applied from their dots alone, without reading their values.
+/// Whether an op's change to one key (`entry`), which replaces all siblings of that key, can be applied from their dots alone,
+/// without reading their values.
 pub(super) fn needs_only_dots(entry: &Entry) -> bool {
     entry.min_protocol() < MinProtocol::V4
 }

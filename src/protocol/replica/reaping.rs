@@ -41,13 +41,13 @@ pub enum DiskShortage {
 
 #[derive(Debug)]
 pub(super) struct ReapState {
-    /// The result of [`Replica::shared_until`] when a peer last answered. Each write needs that time, and computing it for each
-    /// write would cost too much.
+    /// The time up to which this node and all members had each other's ops ([`Replica::shared_until`]), as of the last answer of a
+    /// peer. It is cached because each write needs it to drop old resets, and computing it each time would cost too much.
     resets_end: WallMs,
     /// The log position up to which deleted sessions may be reaped; see [`ReapHorizon::settled_position`].
     settled_position: u64,
-    /// The next value of `settled_position`, and a time at which the log had already reached that position. The value takes effect
-    /// once this node and each peer have each other's ops up to `MIN_GRACE_MS` after that time.
+    /// A log position up to which deleted sessions may soon be reaped, and a time at which the log had already reached it. It
+    /// becomes `settled_position` once this node and each peer have each other's ops up to `MIN_GRACE_MS` after that time.
     settling: (u64, MonoMs),
     /// When the node last reported the state of its disk to the replica.
     reported: MonoMs,
@@ -81,8 +81,8 @@ impl Replica {
         self.own_state.disk_shortage = shortage;
     }
 
-    /// Advances the limits for reaping: `resets_end` and `settled_position`. Call this for a peer's answer to a push, after the
-    /// peer's link and the cluster clock have handled it.
+    /// Advances the limits up to which the resets of counters and deleted sessions may be reaped. Call this for a peer's answer to a
+    /// push, after the peer's link and the cluster clock have handled it.
     pub(super) fn advance_reaping(&mut self) {
         self.reaping.resets_end = self.shared_until().unwrap_or_default();
         let (position, since) = self.reaping.settling;
@@ -110,8 +110,8 @@ impl Replica {
         is_forced.then(|| WallMs(self.cluster_clock.time().at(reported).0.saturating_sub(wait_ms)))
     }
 
-    /// Returns the cutoff time for dropping the resets of counters. Each reset is kept for a week. A write may drop a reset whose
-    /// week ended before the cutoff.
+    /// Returns the cutoff time for dropping the resets of counters. A write may drop a reset that was already a week old at this
+    /// time.
     pub(super) fn resets_end(&self) -> WallMs {
         self.reaping.resets_end.min(self.cluster_time())
     }
@@ -150,8 +150,8 @@ impl View {
         })
     }
 
-    /// Like [`due_reap_times`](Self::due_reap_times), but this node does not wait for its turn. Use it for keys that only this node
-    /// may reap, as the primary of ordered databases.
+    /// Like [`due_reap_times`](Self::due_reap_times), but without the delay that lets other members reap a value first. Use it for
+    /// keys that only this node may reap, as the primary of ordered databases.
     pub fn all_due_reap_times(&self) -> Vec<ReapTime> {
         self.reap_times_by_turn(|_| 0)
     }

@@ -1,4 +1,4 @@
-//! `SORT` and `SORT_RO`. The token must cover each key that a pattern leads to.
+//! `SORT` and `SORT_RO`. The client's token must allow access to each key that a `BY` or `GET` pattern resolves to.
 
 mod bounded;
 

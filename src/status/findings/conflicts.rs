@@ -44,8 +44,8 @@ impl<'a> ConflictWalk<'a> {
         }
     }
 
-    /// Returns the next key whose conflict a person must resolve. Returns `None` at the end, and when the walk has
-    /// [reached its limit of keys](Self::stopped_at).
+    /// Returns the next key whose conflict a person must resolve. Returns `None` at the end, and when this scan has [reached its
+    /// limit of keys](Self::stopped_at).
     pub fn next_conflict(&mut self) -> Result<Option<(Key, Siblings)>, Unreadable> {
         while self.visits < MAX_VISITS
             && let Some((key, stored)) = self.stored.next().transpose()?
@@ -63,7 +63,7 @@ impl<'a> ConflictWalk<'a> {
         Ok(None)
     }
 
-    /// Returns the last key that the walk has read, if the walk has reached its limit of keys.
+    /// Returns the last key that this scan has read, if the scan has reached its limit of keys.
     pub fn stopped_at(&self) -> Option<Key> {
         self.last_read.clone().filter(|_| self.visits >= MAX_VISITS)
     }
@@ -75,7 +75,8 @@ struct ConflictCount {
     keys: Vec<String>,
 }
 
-/// Counts the conflicts of each database. A *lap* is one pass over the whole index of conflicts, and may take several walks.
+/// Counts the conflicts of each database. One call reads only a part of the index of conflicts. A *lap* is one pass over the whole
+/// index, and may take several calls.
 #[derive(Default)]
 pub(super) struct ConflictCounter {
     last_lap: BTreeMap<usize, ConflictCount>,

@@ -52,7 +52,7 @@ pub(super) struct LogIndex {
 struct StateLeap {
     /// The first segment after the state transfer, identified by the position of its first op.
     segment: u64,
-    /// The version vector of the installed state.
+    /// The version vector of the state that the state transfer has installed.
     vector: VersionVector,
 }
 

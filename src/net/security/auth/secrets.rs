@@ -80,7 +80,7 @@ impl Secrets {
         self.0.first().and_then(Option::as_deref)
     }
 
-    /// All secrets, without the line `none`.
+    /// All secrets. Skips the file's line `none`, which is no secret, but allows unsigned requests.
     pub(super) fn all(&self) -> impl Iterator<Item = &str> {
         self.0.iter().filter_map(Option::as_deref)
     }

@@ -56,10 +56,11 @@ pub struct KeyspaceEvents {
 
 struct EventState {
     schedule: ExpirySchedule,
-    /// During a commit, the snapshot from before the commit. A scan that fills the schedule must read this snapshot. The commit's
-    /// changes are applied to the schedule afterwards, and would otherwise count twice.
+    /// During a commit, the snapshot from before the commit. A scan that fills the schedule of upcoming expiries must read this
+    /// snapshot. The commit's changes are applied to the schedule afterwards, and would otherwise count twice.
     before_commit: Option<Arc<dyn Snapshot>>,
-    /// Events, each with the op that must be visible first. Events from the schedule have no op, and wait only for earlier events.
+    /// Events, each with the op that must be visible first. The `expired` event of a key whose time has come has no op, and waits
+    /// only for earlier events.
     queue: VecDeque<(Option<Dot>, Key, KeyEvent)>,
     /// When the node last told client-side caches to drop all keys, because it was delaying `expired` events.
     flushed: MonoMs,
@@ -135,7 +136,8 @@ impl KeyspaceEvents {
         self.send_ready(&mut self.state.lock(), Some(op));
     }
 
-    /// Clears the schedule and the queue. Call this after the node has installed a peer's state, or a commit has failed.
+    /// Clears the schedule of upcoming expiries, and the queue of events. Call this after the node has installed a state transfer,
+    /// or a commit has failed.
     pub(crate) fn reset(&self) {
         let mut state = self.state.lock();
         state.schedule.clear();
@@ -209,7 +211,7 @@ impl KeyspaceEvents {
 
 struct ExpiryAnnouncer {
     events: Arc<KeyspaceEvents>,
-    /// The task of the latest walk: the scan of all keys that fills the schedule.
+    /// The task of the latest *walk*: the scan of all keys that fills the schedule of upcoming expiries.
     walk: Option<JoinHandle<()>>,
 }
 

@@ -62,24 +62,24 @@ impl FromIterator<Dot> for CreationDots {
     }
 }
 
-/// How an entry changes the creation dots of its key.
+/// How one write changes the creation dots of its key.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct CreationDotChange {
     /// The creation dots that a delete takes out of the key's record.
     pub ended: CreationDots,
-    /// The creation dots of the session that the entry's value continues. The new sibling stores them.
+    /// The creation dots of the session that the written value continues. The new sibling stores them.
     pub named: CreationDots,
-    /// Whether the entry begins a session. The op's dot then becomes a creation dot, and the new sibling names only that dot.
+    /// Whether this write begins a session. The op's dot then becomes a creation dot, and the new sibling names only that dot.
     pub is_creation: bool,
 }
 
 impl CreationDotChange {
-    /// Returns the change as an entry holds it: `None` if it changes nothing.
+    /// Returns the change in the form in which an op stores it: `None` if it changes nothing.
     pub fn boxed(self) -> Option<Box<Self>> {
         (self.is_creation || !self.named.is_empty() || !self.ended.is_empty()).then(|| self.into())
     }
 
-    /// Returns the metadata of the sibling that the op `dot` writes. `meta` is the metadata in the op's entry.
+    /// Returns the metadata of the sibling that the op `dot` writes. `meta` is the metadata that the op carries for this key.
     pub(super) fn meta_of_sibling(&self, dot: Dot, meta: Option<&Meta>) -> Option<Arc<Meta>> {
         let creation_dots = if self.is_creation { dot.into() } else { self.named.clone() };
         Meta { creation_dots, ..meta.cloned().unwrap_or_default() }.shared()
@@ -118,8 +118,8 @@ impl Siblings {
         !self.creation_dots.is_empty() || self.is_ended()
     }
 
-    /// Applies the op `dot`'s change of the creation dots. Call this after the rest of the op's entry is applied. `position` is the
-    /// op's position in this node's log.
+    /// Applies the op `dot`'s change of the creation dots. Call this after the op's other changes to this key are applied.
+    /// `position` is the op's position in this node's log.
     pub(super) fn change_creation_dots(&mut self, dot: Dot, position: u64, change: &CreationDotChange) {
         if change.is_creation || !change.ended.is_empty() {
             let kept = self.creation_dots.iter().filter(|creation_dot| !change.ended.contains(*creation_dot));

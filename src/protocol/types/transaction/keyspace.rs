@@ -25,7 +25,8 @@ const FULL_KEYS: usize = 1_024;
 /// records.
 const FULL_RECORDS: u64 = 4_096;
 /// A keyspace is [light](Keyspace::is_light), that is, cheap enough to share an op with dozens like it, only within two limits:
-/// `LIGHT_BYTES` for the weight of its op, and `LIGHT_RECORDS` for the element records of the collections that it deletes.
+/// `LIGHT_BYTES` for the size of its op, including overheads, and `LIGHT_RECORDS` for the element records of the collections that it
+/// deletes.
 const LIGHT_BYTES: usize = 16 << 10;
 const LIGHT_RECORDS: u64 = 64;
 
@@ -62,7 +63,8 @@ pub struct Keyspace<'a> {
 }
 
 impl<'a> Keyspace<'a> {
-    /// Begins a transaction. `records` must load all values of a key in [`KeyStates::siblings`]. `now` is cluster time.
+    /// Begins a transaction. `records` must load all values of a key in [`KeyStates::siblings`]. `now` is *cluster time*, the time
+    /// on which the members' clocks agree.
     pub fn new(records: &'a dyn KeyStates, limits: KeyspaceLimits, now: WallMs) -> Self {
         Self {
             records,
@@ -89,7 +91,7 @@ impl<'a> Keyspace<'a> {
         Self { op, ..self }
     }
 
-    /// Returns cluster time, which stands still during a transaction.
+    /// Returns the time by which keys expire (*cluster time*). It stands still during a transaction.
     pub fn now(&self) -> WallMs {
         self.now
     }
@@ -276,8 +278,8 @@ impl<'a> Keyspace<'a> {
         self.known_siblings.push((key, stored));
     }
 
-    /// Takes the [recorded](Self::record_siblings) siblings. The caller passes them to the replica with the
-    /// [changes](Self::into_changes).
+    /// Takes the siblings that the changed keys had [before the transaction](Self::record_siblings). The caller passes them to the
+    /// replica with the [changes](Self::into_changes).
     pub fn take_known_siblings(&mut self) -> Vec<(Key, Siblings)> {
         std::mem::take(&mut self.known_siblings)
     }
@@ -343,7 +345,8 @@ impl<'a> Keyspace<'a> {
         self.ask_supervisor(self.size)
     }
 
-    /// Fails early if the supervisor would reject an op that writes this number of elements.
+    /// Fails early if an op that writes this number of elements would exceed the limits that the transaction's `Supervisor`
+    /// enforces.
     pub fn check_capacity_for(&self, elements: usize) -> Result<()> {
         self.ask_supervisor(OpSize { bytes: elements * ELEMENT_BYTES, keys: 1, elements })
     }

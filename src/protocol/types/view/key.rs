@@ -179,7 +179,7 @@ impl Siblings {
         Ok(end)
     }
 
-    /// Returns what the Redis port shows just before the key's [`last_end`](Self::last_end).
+    /// Returns what the Redis port shows for the key just before `end`, the time at which the key [finally expires](Self::last_end).
     pub fn shown_before(
         &self,
         end: WallMs,

@@ -15,8 +15,8 @@
 use crate::causality::WallMs;
 use crate::types::record::{Expiry, Sibling};
 
-/// The start, the last write and the expiry of a [life](self): according to one head (the sibling that one write has left in the
-/// key's record), or to all heads of the life together.
+/// The start, the last write and the expiry of a [life](self), the time from a value's first write until it expires. The times are
+/// either those in one *head* (the sibling that one write has left in the key's record), or those of all its heads combined.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Life {
     pub(crate) since: WallMs,
@@ -30,8 +30,8 @@ impl Life {
         Self { since: head.meta().since, written: head.meta().written, expiry: head.expiry }
     }
 
-    /// Returns the life of a sibling that has no times in its metadata, such as a plain string. The life begins at the wall clock
-    /// time of the write, which stays the same when the sibling gets a new expiry.
+    /// Returns the life (from first write to expiry) of a sibling that has no times in its metadata, such as a plain string. The
+    /// life begins at the wall clock time of the write, which stays the same when the sibling gets a new expiry.
     ///
     /// If the writer's clock was far ahead, that time can be at or after the expiry. The life then begins when the expiry was set,
     /// which is the expiry minus the time to live.
@@ -43,7 +43,8 @@ impl Life {
         Self { since, written: since.max(set), expiry }
     }
 
-    /// Groups the heads into lives, and returns the last life.
+    /// Returns the key's last *life*: the last period from a first write to an expiry. `heads` has the times that each concurrent
+    /// write has recorded. Writes whose periods overlap belong to one life.
     pub(crate) fn last(heads: impl Iterator<Item = Self> + Clone) -> Option<Self> {
         let beginnings = heads.clone().map(|head| head.since);
         let mut since = beginnings.clone().min()?;
@@ -58,15 +59,15 @@ impl Life {
         }
     }
 
-    /// Whether another life, which began at `next`, joins this one. It does if it began before this life expired, or no later than
-    /// this life's last write. The second condition handles clock skew: it keeps a write in the same life as the heads that it had
-    /// seen.
+    /// Whether a value that was created at `next` continues this life (the period from a first write to the expiry). It does if it
+    /// was created before this life expired, or no later than this life's last write. The second condition handles clock skew: it
+    /// keeps a write in the same life as the earlier writes that it had seen.
     fn is_joined_at(self, next: WallMs) -> bool {
         next < self.expiry.at || next <= self.written
     }
 
-    /// Combines the heads of one life. The newest expiry wins, unless it had already passed at the last write: an expiry must not
-    /// hide a later write.
+    /// Combines the times that concurrent writes have recorded for one life (a value's time from first write to expiry). The newest
+    /// expiry wins, unless it had already passed at the last write: an expiry must not hide a later write.
     fn combine(since: WallMs, heads: impl Iterator<Item = Self> + Clone) -> Option<Self> {
         let written = heads.clone().map(|head| head.written).max()?;
         let candidates = heads.filter(|head| head.expiry.at > written || head.written == written);

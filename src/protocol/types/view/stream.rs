@@ -60,8 +60,8 @@ impl Entry {
             && self.elements.iter().any(writes_group)
     }
 
-    /// Counts the ids that both this entry and a concurrent read of the same group have delivered to consumers. `before` has the
-    /// earlier records of the entry's elements.
+    /// Counts the stream ids that were delivered twice: by the `XREADGROUP` that made this part of an op, and by a concurrent read
+    /// of the same consumer group. `before` has the earlier records of the elements that this part changes.
     pub(crate) fn repeated_deliveries(&self, before: &[Siblings]) -> u64 {
         let mut count = 0;
         for (write, record) in self.elements.iter().zip(before).filter(|(element, _)| writes_group(element)) {

@@ -18,7 +18,7 @@ use crate::types::record::{
 };
 use crate::types::view::{KeyValue, Port, values};
 
-/// Facts about an entry's bulk deletes that only the writing node knows. They are not part of the op.
+/// Facts about the bulk deletes in one key that only the writing node knows. They are not part of the op.
 #[derive(Default)]
 pub(crate) struct DeleteNotes {
     /// The lower and the upper bound for the number of stored elements that the trim of a list or a stream keeps.
@@ -27,10 +27,10 @@ pub(crate) struct DeleteNotes {
     pub(crate) lacks_resets: bool,
 }
 
-/// An entry of an op that is not staged yet.
+/// An op's change to one key (an `Entry`), before the op is staged.
 pub(crate) struct PreparedEntry {
     pub(crate) entry: Entry,
-    /// The current record of each element that the entry lists.
+    /// The current record of each element that `entry` changes by name.
     pub(crate) elements: Vec<Siblings>,
     pub(crate) notes: DeleteNotes,
     /// The counter's value after an increment, without its fraction. Only HTTP responses use it, and HTTP rejects increments of
@@ -39,8 +39,8 @@ pub(crate) struct PreparedEntry {
 }
 
 impl PreparedEntry {
-    /// Gives the entry's expiry to each of `siblings` that the entry does not replace. Otherwise those siblings would keep their
-    /// old expiry, which would take effect again if a later concurrent write won against this entry's write.
+    /// Gives this write's expiry to each of `siblings` that it does not replace. Otherwise those siblings would keep their old
+    /// expiry, which would take effect again if a later concurrent write won against this one.
     pub(super) fn touch<'a>(&mut self, siblings: impl IntoIterator<Item = &'a Sibling>) {
         for sibling in siblings {
             if !self.entry.replaces.contains(&sibling.dot) {
@@ -87,7 +87,7 @@ impl<'a> EntryBuilder<'a> {
         self.seen.covers(sibling.dot)
     }
 
-    /// Replaces the siblings of a record that the client has seen.
+    /// Returns what a write replaces in `record`: those siblings that the writing client has seen.
     pub(super) fn replace_seen(&self, record: &Siblings) -> Replacement {
         self.next.replace(&record.unpacked(), |sibling| self.has_seen(sibling))
     }
@@ -107,7 +107,7 @@ impl<'a> EntryBuilder<'a> {
         Meta { since: value.life.since, written: self.next.now.max(value.life.written), ..Meta::default() }
     }
 
-    /// Adds an element to the entry, unless it changes nothing.
+    /// Adds the change of one element to this write, unless it has no effect. `before` is the element's current record.
     pub(crate) fn push(&mut self, element: ElementEntry, before: Siblings) {
         if element.value.is_some() || !element.replaces.is_empty() {
             self.before.push(before.outlined(|dot| element.replaces.contains(&dot)));
@@ -115,7 +115,7 @@ impl<'a> EntryBuilder<'a> {
         }
     }
 
-    /// Returns the entry that removes siblings of an element. It leaves a tombstone if there are resets to keep.
+    /// Returns the change that removes siblings of an element. It leaves a tombstone if there are resets to keep.
     pub(super) fn delete_of(&self, name: Name, Replacement { dots, resets }: Replacement) -> ElementEntry {
         let mut element = ElementEntry { name, value: None, replaces: dots, meta: None, cause: None };
         if !resets.is_empty() {
@@ -125,15 +125,15 @@ impl<'a> EntryBuilder<'a> {
         element
     }
 
-    /// Returns the key's element counts after this entry, which must only delete elements. The result still includes the elements
+    /// Returns the key's element counts after this write, which must only delete elements. The result still includes the elements
     /// that a bulk delete removes, unless that delete is [total](BulkDelete::is_total).
     pub(super) fn element_counts_after(&self) -> ElementCounts {
         let mut element_counts = self.siblings.element_counts.clone();
         for (element, before) in self.elements.iter().zip(&self.before) {
             debug_assert!(element.is_delete());
             let mut after = before.except(&element.replaces);
-            // This sibling serves only to compute the record's class, which does not depend on dots. So borrow the dot of any
-            // sibling.
+            // This sibling serves only to compute the record's `RecordClass` (what kind of data it holds), which does not depend on
+            // dots. So borrow the dot of any sibling.
             if let (Some(value), Some(any)) = (&element.value, self.siblings.latest()) {
                 after.push(Sibling { value: value.clone(), meta: element.meta.clone(), ..*any });
             }
@@ -166,7 +166,7 @@ impl<'a> EntryBuilder<'a> {
         PreparedEntry { entry, elements: self.before, notes: self.notes, sum: None }
     }
 
-    /// Finishes an entry that makes its key disappear.
+    /// Finishes an op's change to one key (an `Entry`) that makes the key disappear.
     pub(super) fn finish_delete(self, replacement: Replacement) -> PreparedEntry {
         let creation_dots = session::of_delete(self.siblings);
         let mut prepared = self.finish_without_value(replacement);
@@ -174,7 +174,7 @@ impl<'a> EntryBuilder<'a> {
         prepared
     }
 
-    /// Finishes an entry without a value.
+    /// Finishes an op's change to one key (an `Entry`) without writing a value.
     pub(crate) fn finish_without_value(self, Replacement { dots, resets }: Replacement) -> PreparedEntry {
         let adds_records = self.elements.iter().any(|element| element.value.is_some());
         if adds_records || !resets.is_empty() || (!dots.is_empty() && !self.element_counts_after().is_empty()) {

@@ -1,4 +1,5 @@
-//! Turns a [`Change`] into an entry. [`writer`] chooses the module for the change, which fills a [`builder`].
+//! Turns a client's [`Change`] of one key into an `Entry`, the part of an op that changes that key. [`writer`] chooses the module
+//! that handles the change, and that module assembles the entry with a [`builder`].
 
 mod builder;
 mod change;

@@ -16,7 +16,7 @@ use crate::error::Result;
 use crate::scripts::counters::IncrementedKeys;
 use crate::wire::framing::Words;
 
-/// The `KEYS` of one run, and which of them the script increments.
+/// The `KEYS` of one call of a script, and which of them the script increments.
 pub(super) struct ScriptCounters<'a> {
     pub(super) keys: Take<Words<'a>>,
     pub(super) incremented: IncrementedKeys,
@@ -36,7 +36,8 @@ impl ScriptCounters<'_> {
     }
 }
 
-/// Replaces the string `1` that a first hit has written with a counter that was incremented from 0 to 1. The key keeps its expiry.
+/// Replaces the string `1`, which a rate limiter's script has set for the first request of a window, with a counter that was
+/// incremented from 0 to 1. The key keeps its expiry.
 pub(super) fn count_first_hit(call: &mut Call, key: &str) -> Result<()> {
     let Some(written) = call.keys.outline(key)? else { return Ok(()) };
     Ok(call.keys.add(key, Some(Item { value: ShownValue::Counter(0), expiry: written.expiry }), 1)?)

@@ -8,7 +8,7 @@ use crate::error::Result;
 use crate::limits::permit::BatchSupervisor;
 use crate::wire::element_list::{Columns, ELEMENT_BYTES, ElementList};
 
-/// A pass collects at least this many elements before it drops some.
+/// While the elements fit into memory, a pass over the input collects at least this many before it sorts them and drops the surplus.
 const MIN_COLLECTED: usize = 1_024;
 
 /// A position in the sort order. A list may have many equal elements at that position.
@@ -21,18 +21,18 @@ pub(super) struct BoundedSort {
     is_descending: bool,
     wanted: Range<usize>,
     max_bytes: usize,
-    /// The elements of this pass, with their weights as values.
+    /// The elements that the current pass over the input has kept so far. The value of each is its sort key (*weight*).
     kept: ElementList,
-    /// The rank of the first element of this pass.
+    /// The rank, in the whole sorted result, of the first element that the current pass over the input keeps.
     rank: usize,
-    /// The last element of the earlier passes.
+    /// The last element that the earlier passes over the input have kept. This pass continues from there.
     start: Option<SortBound>,
-    /// `kept_at_start` counts the elements equal to `start` that earlier passes have kept. `met_at_start` counts the elements equal
-    /// to `start` that this pass has seen so far.
+    /// A list may have duplicates of `start`, the element at which the previous pass over the input stopped. The current pass must
+    /// skip as many of them as earlier passes have kept (`kept_at_start`), so it counts those that it has seen (`met_at_start`).
     kept_at_start: usize,
     met_at_start: usize,
-    /// Set once this pass has dropped elements: the last element that it has kept. From then on, the pass accepts only elements
-    /// that sort before this one.
+    /// Set once the current pass over the input has had to drop elements: the last element that it has kept. From then on, the pass
+    /// accepts only elements that sort before this one.
     end: Option<SortBound>,
     is_done: bool,
 }
@@ -104,7 +104,8 @@ impl BoundedSort {
         }
     }
 
-    /// Passes the wanted elements of this pass to `take`, in their order.
+    /// Ends one pass over the input. Calls `take`, in sorted order, for each element that the pass has kept and whose rank is
+    /// wanted.
     pub(super) fn end_pass(&mut self, take: impl FnMut(&[u8]) -> Result<()>) -> Result<()> {
         self.sort();
         let kept = std::mem::replace(&mut self.kept, ElementList::new(Columns::NamesAndValues));

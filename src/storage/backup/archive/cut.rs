@@ -14,9 +14,9 @@ use super::timeline::{ArchiveTimeline, BatchWindow, DatedWalk, TOLERANCE_MS};
 use super::{Archive, ArchiveEvent, ArchivePlace, OPS};
 use crate::backup::BackupError;
 
-/// The longest [`BatchWindow`] (the period in which a batch's ops have reached the archive) while the backup agent keeps up. An
-/// op's date is its writer's timestamp, clamped to that window. So a longer window lets a writer's wrong clock shift the date
-/// further, and the search then checks the batch for wrong clocks.
+/// The backup agent fetches ops in batches, and a [`BatchWindow`] is the period in which one batch has reached the archive. This is
+/// the longest window while the agent keeps up. A restore dates an op by its writer's timestamp, clamped to that window. A longer
+/// window lets a wrong clock shift the date further, so the restore checks the ops of such a batch for wrong clocks.
 const USUAL_WINDOW_MS: u64 = 3_000;
 /// A node counts as partitioned if its horizon (the time up to which it has its peers' ops) is more than this behind its own clock.
 pub const PARTITIONED_MS: u64 = 10_000;
@@ -29,7 +29,8 @@ pub enum RestoreDoubt {
     /// The last op file says that another one follows, but that file is missing. This happens if the archive was copied just when a
     /// new file began.
     Unfinished(BackupError),
-    /// The restore leaves out an op that was written at this earlier time, according to its writer's clock.
+    /// The restore leaves out an op although, by its writer's clock, it was written before the requested moment. This is that op's
+    /// time.
     EarlierWrite(WallMs),
     /// The clocks contradict each other around the requested moment.
     WrongClock,
@@ -38,7 +39,8 @@ pub enum RestoreDoubt {
 /// The point at which a restore stops replaying the ops of a [chain](super) (a backup and the op files that follow it).
 #[derive(Debug)]
 pub struct ChainCut {
-    /// The place after the last batch that the restore includes completely.
+    /// The place in the op files after the last batch (the ops of one response to the backup agent) that the restore includes
+    /// completely.
     pub place: ArchivePlace,
     /// The first op that the restore leaves out, if the op files have one.
     pub next: Option<Dot>,
@@ -64,7 +66,8 @@ struct CutSearch<'a> {
 }
 
 impl CutSearch<'_> {
-    /// Processes the next batch or op file of the archive. Returns `false` at the end of the archive, or at a gap in its op files.
+    /// Processes the next batch of ops or op file of the archive. Returns `false` at the end of the archive, or at a gap in its op
+    /// files.
     fn advance(&mut self) -> Result<bool, BackupError> {
         match self.walk.advance()? {
             Some(ArchiveEvent::Batch(batch)) => self.record(&batch).map(|()| true),

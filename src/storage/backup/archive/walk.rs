@@ -28,7 +28,7 @@ impl ArchiveEvent {
     }
 }
 
-/// A location in the archive's op files, between two batches.
+/// A location in the archive's op files, between two batches of ops.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ArchivePlace {
     pub(super) file: u64,
@@ -43,7 +43,8 @@ impl ArchivePlace {
     }
 }
 
-/// A cursor over the op files and their batches. After an error, the walk continues with the next file, as after a gap.
+/// A cursor over the op files and their *batches*, each of which has the ops of one response to the backup agent. After an error,
+/// the walk continues with the next file, as after a gap.
 pub struct ArchiveWalk<'a> {
     archive: &'a Archive,
     start: ArchivePlace,

@@ -51,7 +51,7 @@ struct GrowingFile {
     file: File,
     bytes: u64,
     began: WallMs,
-    /// The file's header, with `start` set to the archive's version vector and times after the last batch.
+    /// The file's header, with `start` set to the archive's version vector and times after the last ops that were appended.
     end: OpFileHead,
 }
 
@@ -209,7 +209,8 @@ impl ArchiveWriter {
         Ok(ArchivedBatch { end, ranges: ranges.into_values().collect(), flushes, compressed })
     }
 
-    /// Whether a new backup is due: the newest op files have no backup, or are larger than both their backup and `MIN_CHAIN_BYTES`.
+    /// Whether a new backup is due: no backup precedes the newest op files, or the op files since the last backup are larger than
+    /// both that backup and `MIN_CHAIN_BYTES`.
     pub fn needs_chain(&self) -> bool {
         let Some(last) = &self.last else { return false };
         let backup = last.end.backup.and_then(|number| self.archive.path(number, BACKUP).metadata().ok());

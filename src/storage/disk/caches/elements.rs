@@ -1,4 +1,4 @@
-//! A versioned cache for elements. It keeps the [ranges](CachedRange) that walks have read, and each write updates these ranges.
+//! A versioned cache for elements. It keeps the [ranges](CachedRange) that scans have read, and each write updates these ranges.
 //!
 //! ```text
 //! the list            a b c d e f g h
@@ -97,7 +97,7 @@ impl ElementCache {
         all[index].read_at(version)
     }
 
-    /// Returns the first cached range that a walk over `range` would reach, if that cached range is valid at `version`.
+    /// Returns the first cached range that a scan of `range` would reach, if that cached range is valid at `version`.
     pub(crate) fn first_in(
         &self,
         prefix: &ElementPrefix,
@@ -117,7 +117,7 @@ impl ElementCache {
     }
 
     /// Caches a range that was read at `version`. Does nothing if a later write has changed any key in the same cache shard, or if
-    /// another walk has already cached an overlapping range.
+    /// another scan has already cached an overlapping range.
     pub(crate) fn keep(&self, prefix: &ElementPrefix, cached_range: CachedRange, version: SeqNo) {
         let mut shard = self.shard(prefix).lock();
         if shard.changed > version || cached_range.addresses.is_empty() {

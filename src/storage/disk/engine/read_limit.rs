@@ -1,4 +1,4 @@
-//! The limit of a [limited snapshot](crate::Snapshot::limited).
+//! Limits how many bytes a [limited snapshot](crate::Snapshot::limited) may read from files.
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 

@@ -25,7 +25,7 @@ use crate::disk::snapshot::DiskSnapshot;
 use crate::oplog::{self, OpLog};
 use crate::{BatchLimit, GcPins, LogPin, MergeBase, Snapshot, StorageError, StoredOp, TransferredState};
 
-/// The limits for the merged records in one write to the engine.
+/// The limits for one write to the LSM tree, while a state transfer merges this node's records with the peer's.
 const BATCH: BatchLimit = BatchLimit { ops: 1_024, bytes: 4 << 20 };
 /// The limits for one batch of replayed ops. Batches are small, because a [pause of writes](super::replay_pace) can begin or end only
 /// between two batches.
@@ -38,8 +38,8 @@ pub struct ReplayedOps {
     pub bytes: usize,
 }
 
-/// A new state that is being built and that no reader sees. If it is dropped before it is installed, it leaves nothing
-/// behind.
+/// Builds the new copy of all keys during a state transfer. No reader sees that copy. If the builder is dropped before the copy
+/// replaces the current keys, it leaves nothing behind.
 pub struct StateBuilder {
     generation: Generation,
     incoming: IncomingState,
@@ -48,7 +48,8 @@ pub struct StateBuilder {
     own: Option<Arc<DiskSnapshot>>,
     /// Prevents the log from dropping the ops that are not replayed yet.
     pin: LogPin,
-    /// Decides when writes must pause for the replay. It is reset when the last chunk of the peer's state arrives.
+    /// Decides when writes must pause, so that the replay of this node's recent ops onto the new copy of the keys can catch up. It
+    /// is reset when the last chunk of the peer's state arrives.
     pace: ReplayPace,
     shared: SharedComponents,
 }
@@ -65,8 +66,8 @@ pub(crate) struct SharedComponents {
 }
 
 impl StateBuilder {
-    /// Begins a new state from the store's state between two commits. Releases the lock `commits` before it creates the new
-    /// engine, so that the next commit does not wait for that.
+    /// Begins a new copy of all keys for a state transfer, based on the store's state between two commits. Releases the lock
+    /// `commits` before it creates the new engine, so that the next commit does not wait for that.
     pub(crate) fn begin(
         shared: SharedComponents,
         generations: &Generations,
@@ -83,7 +84,7 @@ impl StateBuilder {
             MergeBase::Log => (IncomingState::on_log(log_start_vector, *position, ancestry, peer)?, None),
         };
         let pin = shared.pins.pin(|| incoming.position());
-        // From here on, older builders can't be installed any more.
+        // From here on, the result of an earlier state transfer can't be installed any more.
         let number = shared.newest.fetch_add(1, Ordering::SeqCst) + 1;
         drop(commits);
         let generation = generations.create(number)?;
@@ -94,7 +95,7 @@ impl StateBuilder {
         Ok(Self { generation, incoming, own, pin, pace, shared })
     }
 
-    /// Checks that this is the newest builder of the store that owns `shared`.
+    /// Checks that this state transfer belongs to the store that owns `shared`, and that no newer one has begun there.
     pub(crate) fn check(&self, shared: &SharedComponents) -> Result<(), StorageError> {
         let is_of_store = Arc::ptr_eq(&self.shared.newest, &shared.newest);
         if is_of_store && self.generation.number == shared.newest.load(Ordering::SeqCst) {
@@ -192,8 +193,8 @@ impl StateBuilder {
         seal_if_full(engine)
     }
 
-    /// Completes the new state and flushes it. `own` is the checkpoint of the node's current state, and `log_start_vector` covers the
-    /// ops that its log no longer has. No commit may run meanwhile.
+    /// Completes the state that a state transfer has built, and flushes it. `own` is the checkpoint of the node's current state, and
+    /// `log_start_vector` covers the ops that its log no longer has. No commit may run meanwhile.
     ///
     /// Returns the new copy of the keys, the state that the replica installs, and the stored checkpoint. The stored checkpoint has
     /// this node's own clock reading, because a restart continues from that reading, and a peer's clock may be far ahead.
@@ -232,7 +233,7 @@ impl StateBuilder {
         written.write()
     }
 
-    /// Returns about how many bytes of the new state are only in memory.
+    /// Returns about how many bytes of the new copy of the keys are only in memory.
     pub fn unflushed_bytes(&self) -> u64 {
         self.generation.engine().unflushed_bytes()
     }
@@ -248,7 +249,7 @@ impl StateBuilder {
         // Reads the position in a separate statement, so that the snapshot is released before the replay.
         let newest = self.shared.published.load().position();
         let replayed = self.replay_to(newest, pause_writes)?;
-        // Flush now, so that the installation, which blocks commits, has little left to flush.
+        // Flush now, so that little is left to flush during the switch to the new copy of the keys, which blocks commits.
         self.flush()?;
         Ok(replayed)
     }
@@ -259,7 +260,7 @@ impl StateBuilder {
     }
 }
 
-/// Records of the merged state that are not in the engine yet.
+/// Records that a state transfer has merged from this node's and the peer's keys, but has not written to the LSM tree yet.
 struct PendingKeys<'a> {
     engine: &'a Engine,
     states: Vec<(Key, Siblings)>,
@@ -299,8 +300,8 @@ impl<'a> PendingKeys<'a> {
 /// Seals the write buffer if the last write has filled it.
 fn seal_if_full(engine: &Engine) -> Result<(), StorageError> {
     if engine.is_full() {
-        // Waits for the previous flush, so that the new state has at most two write buffers. The current state's
-        // buffers take memory, too.
+        // Waits for the previous flush, so that the new copy of the keys has at most two write buffers. The buffers of the copy that
+        // is still in use take memory, too.
         engine.compactor.wait_for_flush()?;
         engine.seal_without_checkpoint();
     }

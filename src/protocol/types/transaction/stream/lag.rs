@@ -2,7 +2,7 @@
 //! deleted. If several nodes add entries, one id does not determine which entries are delivered. So the lag is computed for each
 //! *lane* (the entries that one process has added), from the numbers of its added and its delivered entries.
 //!
-//! As in Valkey 9, the entries that a group has read include the removed ones that it has passed.
+//! As in Valkey 9, a removed entry counts as read once the group's position has moved beyond it.
 
 use super::delivery::OpenLane;
 use super::groups::GroupName;
@@ -27,7 +27,7 @@ pub struct GroupLag {
 }
 
 impl StreamSummary {
-    /// Whether a client has deleted an entry whose id is at least `id` and lies after the stream's first entry.
+    /// Whether a client has deleted a stream entry whose id is at least `id`, and that came after the stream's current first entry.
     fn has_hole_from(&self, id: StreamId) -> bool {
         self.first_id.is_some_and(|first| first.max(id) <= self.state.max_deleted_id)
     }
@@ -64,9 +64,9 @@ impl Keyspace<'_> {
         // Even if only one node adds entries, some can arrive with ids below the group's last id. That happens if the node loses
         // its data, adds new entries, and later gets its older entries back.
         if has_several_nodes || open.iter().any(|open| open.lane.last <= group.last_id) {
-            // The undelivered counts of the lanes (one for each process that has added entries) can overstate the lag: they include
-            // removed entries, and entries that the group was told to skip. So cap the lag at the number of entries that exist from
-            // the first undelivered id on.
+            // For each process that has added entries, the stream gives only an upper bound for its undelivered entries: the bound
+            // includes removed entries, and entries that the group was told to skip. So cap the lag at the number of entries that
+            // exist from the first undelivered id on.
             let present = match open.iter().map(|open| open.next).min() {
                 Some(next) => stream.length - self.entries_before(at.key, next)?,
                 None => 0,
