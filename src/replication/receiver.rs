@@ -91,7 +91,7 @@ pub fn router(node: NodeHandle, inspector: Inspector, guard: PeerGuard, max_op_b
 }
 
 /// Tells the node at intervals that a call is still in progress, so that the node does not count the sender as stalled. On a slow
-/// link, or while a state is installed, one call can take minutes, and its sender sends nothing else meanwhile.
+/// link, or while this node installs a state transfer, one call can take minutes, and its sender sends nothing else meanwhile.
 async fn report_if_slow(State(node): State<NodeHandle>, request: Request, next: Next) -> Response {
     let mut call = pin!(next.run(request));
     loop {

@@ -9,7 +9,7 @@ pub(crate) const SHARDS_KEY: &str = "redis_shards";
 const EXPECTED: &str = "CLUSTER=HOST:PORT/FIRST-LAST for each shard, with commas between, such as \
                         one=localhost:7001/0-8191,two=localhost:7002/8192-16383";
 
-/// Parses one entry of the map.
+/// Parses one shard of the shard map, such as `one=localhost:7001/0-8191`.
 pub(crate) fn parse_shard(entry: &str) -> Option<Shard> {
     let (name, rest) = entry.split_once('=')?;
     let (address, slots) = rest.rsplit_once('/')?;

@@ -208,7 +208,7 @@ impl NodeHandle {
         Ok(outcome)
     }
 
-    /// Takes a peer's push. Returns once all of its ops that could be delivered are durable and visible.
+    /// Takes a peer's push. Returns once its ops are durable and visible, except those that the node can't apply yet.
     pub async fn push(&self, push: Push) -> Result<PushAnswer, PushError> {
         if self.members().removed.contains(&push.sender.node) && push.cluster == self.members().cluster {
             self.contacts().record_removed_sender(push.sender.node);
@@ -226,7 +226,7 @@ impl NodeHandle {
         self.shared.inbox.feed(Input::Answered { link, carried, answer });
     }
 
-    /// Passes on a peer's response to a chunk of this node's state.
+    /// Passes a peer's response to a chunk of an outgoing state transfer on to the replica.
     pub fn chunk_answered(&self, link: LinkId, answer: PushAnswer, accepted: bool) {
         self.shared.inbox.feed(Input::ChunkAnswered { link, answer, accepted });
     }
@@ -289,7 +289,7 @@ impl NodeHandle {
         Ok(true)
     }
 
-    /// Waits until the node takes no more commands.
+    /// Waits until the owner's inbox is closed, so that the node takes no more requests.
     pub async fn ended(&self) {
         self.shared.inbox.closed().await;
     }
@@ -324,7 +324,7 @@ impl NodeHandle {
         self.views().cluster_time()
     }
 
-    /// The whole state as of the last commit. Taking the snapshot is cheap; reading from it may wait for the disk.
+    /// Returns a snapshot of all keys as of the last commit. Taking the snapshot is cheap; reading from it may wait for the disk.
     pub fn snapshot(&self) -> Result<Arc<dyn Snapshot>, StorageError> {
         self.shared.storage.snapshot()
     }

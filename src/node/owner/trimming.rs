@@ -32,7 +32,7 @@ pub(crate) struct TrimPolicy {
     pub(crate) keeps_what_peers_lack: bool,
     /// While the disk is low on space, the lower size limit that then applies to the log: the total size of the stored keys.
     pub(crate) low_on_space: Option<u64>,
-    /// Whether the disk has enough free space for a log beyond its size limit.
+    /// Whether the disk has enough free space to let the log exceed its size limit for a peer that is catching up.
     pub(crate) has_capacity_for_backlogs: bool,
     pub(crate) backlogs: PeerBacklogs,
     /// Whether the last check closed the section of the log to which ops were appended. The next check must then trim, even if the

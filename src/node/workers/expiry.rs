@@ -48,9 +48,9 @@ struct GarbageSearch {
     /// Set if the first of `keys` has too many elements to reap in one op, so that the next op must continue with it. Holds what
     /// was due for reaping when the search of that key began, and the range of elements that is not searched yet.
     ///
-    /// The next op must not compute again what is due. A cleared collection has a marker that hides its old elements, and that
-    /// marker may have become due meanwhile. It may be reaped only after all these elements, including those that the search has
-    /// already passed, so the search would have to restart.
+    /// The next op must not compute again what is due. Release 0.3.0 deleted a large collection with a marker record that hides its
+    /// elements, and such a marker may have become due meanwhile. It may be reaped only after all these elements, including those
+    /// that the search has already passed, so the search would have to restart.
     begun: Option<(DueGarbage, NameRange)>,
 }
 
@@ -134,7 +134,7 @@ async fn force_reaping(node: &NodeHandle, observer: &dyn Observer) {
     }
 }
 
-/// The databases whose expired values one batch reaps.
+/// The databases in which one call of `remove_expired` reaps expired values.
 #[derive(Clone, Copy)]
 enum Databases<'a> {
     /// The ordered databases. This node is their primary, and proposes the deletes to its Raft group.
@@ -169,8 +169,8 @@ async fn remove_expired(node: &NodeHandle, databases: Databases<'_>) -> bool {
         match remove(node, proposal, Write { may_skip_sync: true, ..Write::new(entries) }).await {
             Ok(()) => has_removed = true,
             Err(SubmitError::Refused(WriteError::NothingExpired)) => {}
-            // Aborts the search. A cleared collection has a marker that hides its old elements. If the search went on, a later op
-            // would reap that marker, while the elements that this op has failed to reap are still stored.
+            // Aborts the search. Release 0.3.0 deleted a large collection with a marker record that hides its elements. If the
+            // search went on, a later op could reap such a marker, and so reveal the elements that this op has failed to reap.
             Err(error) => {
                 tracing::debug!(%error, "no expired values were removed");
                 return false;

@@ -56,8 +56,8 @@ pub(super) fn problem(BulkDelete { kind, seen, spared, is_total }: &BulkDelete, 
 /// The remaining work of a GC pass: the element records that the store must still rewrite.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GcPass {
-    /// The bulk delete that hides some of these records. `None` if the pass deletes nothing, and only rewrites the records in the
-    /// layout that format 9 of the data directory has introduced.
+    /// The bulk delete that hides some of these records. `None` if the GC pass deletes nothing, and only rewrites the records in
+    /// the layout that format 9 of the data directory has introduced.
     pub delete: Option<BulkDelete>,
     /// The ranges to rewrite, as keys of the LSM tree. The pass handles the last range of this list next.
     pub ranges: Vec<Range<Vec<u8>>>,

@@ -1,4 +1,4 @@
-//! The messages of a state transfer: a chunk of the state, and the answer to it.
+//! The messages of a state transfer: a chunk of the sender's keys, and the answer to it.
 
 use std::borrow::Cow;
 
@@ -16,7 +16,7 @@ const CHUNK: &str = "chunk of a state";
 const ANSWER: &str = "answer to a chunk";
 const VERSION: u8 = 1;
 
-/// A chunk of a node's state, on its way to a peer.
+/// One message of a state transfer, with a part of the sender's keys.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TransferChunk {
     /// A push without ops: it names sender and receiver, and says which ops the sender has.
@@ -25,18 +25,18 @@ pub struct TransferChunk {
     pub transfer: u64,
     /// The chunk begins after this record; with `None`, at the first.
     pub after: Option<Address>,
-    /// Describes the whole state; only the first chunk has it.
+    /// The header of the whole state transfer; only the first chunk has it.
     pub head: Option<StateHead>,
-    /// Consecutive records of the state, in order.
+    /// Consecutive records of the sender's keys and elements, in order.
     pub keys: Vec<(Address, Siblings)>,
     pub is_last: bool,
 }
 
-/// Describes a node's whole state.
+/// The header of a state transfer or a backup. It describes the snapshot of all keys that follows.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct StateHead {
-    /// All ops that the state includes.
+    /// All ops that the snapshot includes.
     #[n(0)]
     pub vector: VersionVector,
     /// The incarnations that the sender knows, with the earlier incarnations that each one depends on.
@@ -58,14 +58,14 @@ pub struct ChunkAnswer {
 /// The receiver's progress after a chunk.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ChunkOutcome {
-    /// The receiver did not use the chunk: it is busy with a state transfer, or can't use the offered state.
+    /// The receiver did not use the chunk: it is busy with a state transfer, or can't use the one that is offered.
     Busy {
-        /// The node whose state the receiver is merging; the receiver's own id if it can't use the offered state.
+        /// The node whose state transfer the receiver is merging; the receiver's own id if it can't use the offered transfer.
         with: NodeId,
     },
     /// The receiver has all records up to this one, and wants those after it. `None`: it has none, and wants all.
     UpTo(Option<Address>),
-    /// The receiver has the whole state, or already had all its ops.
+    /// The receiver has got all records of the state transfer, or already had all ops that they result from.
     All,
 }
 
@@ -118,7 +118,7 @@ enum ChunkOutcomeDto<'a> {
 }
 
 /// Encodes a chunk with `keys`, each with its siblings as stored (see [`siblings::encode`]). The chunk begins after the key
-/// `after`. The first chunk has no such key, and has `head`, the description of the whole state, instead.
+/// `after`. The first chunk has no such key, and has `head`, the header of the state transfer, instead.
 pub fn encode_chunk(
     push: &Push,
     transfer: u64,

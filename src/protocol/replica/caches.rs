@@ -27,8 +27,9 @@ pub struct CacheSettings {
     pub max_bytes: u64,
 }
 
-/// How far the members agree on which databases of a node are caches, for [invalidations](super::invalidation). Each field is a
-/// superset of the next. A node without peers needs no invalidations, so its sets are empty.
+/// How far the members agree on which databases of a node are caches. That matters for [invalidations](super::invalidation):
+/// deletes in a cache that also win against concurrent writes. Each field is a superset of the next. A node without peers needs no
+/// invalidations, so its sets are empty.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct CacheAgreement {
     /// The caches in the node's settings.
@@ -85,7 +86,7 @@ impl View {
         self.synced.as_ref().map_or(self.position, |synced| synced.position)
     }
 
-    /// Returns what is on the disk after a sync that begins now.
+    /// Returns the prefix of the log that will be durable after a sync that begins now.
     pub fn after_sync(&self) -> SyncedOps {
         SyncedOps { position: self.position, vector: self.vector.clone() }
     }

@@ -184,7 +184,8 @@ impl DeleteScan {
         Ok(())
     }
 
-    /// Adds a record of the range `index` to the results. Returns whether a value of the record survives.
+    /// Adds a record that lies in `self.ranges[index]` to the scan's results. Returns whether a value of the record survives the
+    /// delete.
     fn count(&mut self, index: usize, name: &Name, record: &Siblings) -> bool {
         let left = self.mask.apply(name, record.clone());
         if left.unpacked_len() == record.unpacked_len() {

@@ -1,4 +1,4 @@
-//! Ops. An op is one accepted write request. All of its entries travel, persist and become visible together.
+//! Ops. An op is one accepted write request. Its changes of keys (its *entries*) are sent, stored and made visible together.
 
 use std::sync::Arc;
 
@@ -25,7 +25,7 @@ pub struct Op {
     /// The client's idempotency key for the request.
     pub idempotency_key: Option<Arc<str>>,
     /// The data with which a node answers a client that repeats the request. Set if the op has an idempotency key and
-    /// [needs](Self::min_protocol) a protocol version above 1. For other ops, a node derives the answer from the entries.
+    /// [needs](Self::min_protocol) a protocol version above 1. For other ops, a node derives the answer from the op's `entries`.
     pub request: Option<Box<RequestRecord>>,
     pub publication: Option<Box<Publication>>,
     /// Whether a primary made this op for an ordered database. If so, `deps` lists the entries of the writer's version vector even
@@ -45,12 +45,12 @@ pub struct Publication {
 }
 
 /// What a node needs to answer a client that repeats a request with the same idempotency key. The op must store this data, because
-/// a node can't derive it from entries that have expiries or increments.
+/// a node can't derive it from the op's changes if they set expiries or increment counters.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RequestRecord {
     /// The hash of the request's keys and changes.
     pub hash: u128,
-    /// The sums in the response, one for each entry that adds to a counter.
+    /// The counters' new values, as in the response: one for each key that the op increments.
     pub sums: Vec<i128>,
 }
 
@@ -59,7 +59,7 @@ impl Op {
     /// times its encoded size in memory.
     pub const LONG_ENCODING_BYTES: usize = 2 << 20;
 
-    /// Returns an op that has only entries, and no dependencies.
+    /// Returns an op that makes these changes of keys, and has no dependencies or other optional parts.
     pub fn new(dot: Dot, hlc: Hlc, entries: Vec<Entry>) -> Self {
         Self {
             dot,
@@ -99,9 +99,10 @@ impl Op {
         self.publication.is_none() && self.adding_entries().next().is_none()
     }
 
-    /// Iterates over the entries that do more than delete or change an expiry.
+    /// Iterates over the op's changes of keys, except those that only delete or change an expiry.
     pub fn adding_entries(&self) -> impl Iterator<Item = &Entry> {
-        // An entry that only deletes elements still writes a value to the key's record: a `Value::Head`. That value adds no data.
+        // A write that only deletes elements still puts a `Value::Head` into the key's record, to represent the collection. That
+        // value adds no data.
         let removes_elements = |entry: &Entry| {
             matches!(entry.value, Some(Value::Head(_)))
                 && entry.changes_elements()

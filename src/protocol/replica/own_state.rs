@@ -20,7 +20,7 @@ pub(super) struct OwnState {
     node: NodeId,
     boot: u64,
     pub(super) count: u64,
-    /// Whether stored keys are damaged, so that this node needs a peer's state.
+    /// Whether stored keys are damaged, so that this node needs a state transfer from a peer.
     pub(super) is_damaged: bool,
     pub(super) disk_shortage: DiskShortage,
     caches: CacheSettings,

@@ -13,7 +13,7 @@ const ROUND_MS: u64 = 50;
 const PAUSE_MS: u64 = 250;
 const SILENCE_MS: u64 = 2_000;
 
-/// A node's call for the report of one peer.
+/// A node's request for one peer's `RoleReport`, from which the nodes choose the primary.
 #[derive(Clone)]
 #[expect(clippy::large_enum_variant, reason = "a network has few calls")]
 enum RoleCall {

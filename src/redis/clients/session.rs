@@ -15,7 +15,8 @@ use tokio::time::Instant;
 use super::tracking_options::TrackingOptions;
 use crate::wire::reply::Resp;
 
-/// A copy-on-write session. A refused batch leaves the connection's session unchanged, and most batches copy nothing.
+/// A connection's `ClientSession`, copied on write. So a refused batch leaves the original unchanged, and most batches copy
+/// nothing.
 #[derive(Clone, Default)]
 pub(crate) struct SharedSession(Arc<ClientSession>);
 

@@ -55,9 +55,10 @@ impl<'a> Operand<'a> {
     }
 }
 
-/// Looks up the members of one operand in another operand. The caller must ask for the members in the order of their addresses.
+/// Looks up the members of one operand in another operand. The caller must ask for the members in the order in which the store
+/// keeps them.
 enum MemberFinder<'a> {
-    /// `last` has the name and the weighted score of the member at which the walk has stopped.
+    /// Scans the operand once, in order. `last` has the name and the weighted score of the member at which the scan has stopped.
     Walk {
         members: Elements<'a>,
         last: Option<(Vec<u8>, f64)>,

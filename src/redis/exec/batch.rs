@@ -168,7 +168,7 @@ impl CommandBatch {
         reader.with_records(|records| self.run(&reader, records, limit))?.map_or(Ok(()), |_| Err(bug()))
     }
 
-    /// Runs the batch in a transaction of the node, and returns the write of that transaction.
+    /// Runs the batch in a transaction of the node, and returns the changes that the owner must stage as an op.
     pub(crate) fn write(&mut self, reader: &KeyReader<'_>) -> Result<TransactionWrite> {
         let write = reader.with_records(|records| self.run(reader, records, None))?;
         Ok(write.unwrap_or_else(|| Write::new(Vec::new()).into()))

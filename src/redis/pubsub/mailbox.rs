@@ -18,7 +18,7 @@ pub(super) struct MessageRun {
     pub(super) number: u64,
     /// Never empty.
     pub(super) messages: Vec<Message>,
-    /// Reserves the memory of the messages, and of their entries in all mailboxes.
+    /// Reserves the memory of the messages, and of the references to them in all mailboxes.
     pub(super) _memory: Reservation,
 }
 
@@ -38,7 +38,7 @@ pub(crate) struct Mailbox {
 #[derive(Default)]
 struct MailboxContent {
     deliveries: VecDeque<Delivery>,
-    /// The index of the next message in the first delivery, and how many bytes of its payload were already sent.
+    /// The index of the next message to send in the first of `deliveries`, and how many bytes of its payload were already sent.
     message: usize,
     offset: usize,
     is_closed: bool,
@@ -117,7 +117,7 @@ impl Mailbox {
 }
 
 impl Delivery {
-    /// Returns the encoded bytes that precede the payload of each message in this delivery: the header of a RESP push, the kind of
+    /// Returns the encoded bytes that precede the payload of each of these messages: the header of a RESP push, the kind of
     /// message, any pattern, and the channel.
     fn head(&self, resp: Resp) -> Vec<u8> {
         let first = &self.run.messages[0];

@@ -25,7 +25,7 @@ const GROWTH_BYTES: u64 = 64 << 10;
 
 pub struct JournalFile {
     directory: Arc<LockedDirectory>,
-    /// `None` until this process has replaced the file.
+    /// The file, open for appends. `None` until this process has called `replace`.
     open: Option<OpenJournal>,
     /// Whether the marker file [`NO_MAJORITY_MARK`] is missing, and must be created before the journal is next replaced.
     is_mark_due: bool,
@@ -55,7 +55,8 @@ impl JournalFile {
         }
     }
 
-    /// Durably removes the journal, if it exists, and leaves a marker file. Returns whether the marker exists.
+    /// Durably removes the journal, if it exists, and leaves a marker file which says that the node once had one. Returns whether
+    /// the marker exists.
     pub fn remove(&self) -> io::Result<bool> {
         let directory = self.directory.path();
         let path = directory.join(JOURNAL);

@@ -1,4 +1,4 @@
-//! Snapshots: the state as of one commit.
+//! Snapshots: read-only access to all keys and elements as of one commit.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -23,7 +23,7 @@ use super::values::out_of_line;
 use super::values::pages::PagedValue;
 use crate::{BatchLimit, KeyChunk, KeyFilter, LimitedBatch, Snapshot, StorageError, StoredKeys};
 
-/// The maximum number of records that one `preload` reads. More records might not fit into the caches.
+/// The maximum number of records that one `preload` reads. More records might not fit into the in-memory caches.
 const MAX_LOADED: usize = 1_024;
 
 #[derive(Clone)]
@@ -39,7 +39,7 @@ pub(crate) struct DiskSnapshot {
 }
 
 impl DiskSnapshot {
-    /// Takes a snapshot of the engine's current state, which is as of this checkpoint.
+    /// Takes a snapshot of the LSM tree. `checkpoint` must be that of the last commit that the tree contains.
     pub(super) fn take(keys: Arc<KeyStore>, checkpoint: &Checkpoint, last_synced: Option<Arc<VersionVector>>) -> Self {
         let Checkpoint { position, vector, .. } = checkpoint;
         let tables_version = keys.engine().compactor.tables_version();
@@ -116,7 +116,7 @@ impl DiskSnapshot {
         self.keys.engine()
     }
 
-    /// The siblings of a key, without the values that are stored out of line. Does not cache them.
+    /// Returns the siblings of a key, without loading the large values that are stored apart from its record. Does not cache them.
     pub(super) fn uncached_in_line(&self, key: &str) -> Result<Siblings, StorageError> {
         match self.keys.hot.get(key, self.position) {
             Some(siblings) => Ok(siblings),
@@ -138,8 +138,8 @@ impl DiskSnapshot {
         wanted: Option<RecordRange>,
     ) -> impl Iterator<Item = Result<(UserKey, UserValue), StorageError>> + use<> {
         let listing = |wanted| {
-            // The closure owns a clone of the read version, because the engine could otherwise drop records that the iterator still
-            // needs.
+            // The closure owns a clone of `version`, which pins this snapshot of the LSM tree. The engine could otherwise drop
+            // records that the iterator still needs.
             let keys = self.keys.clone();
             let version = self.version.clone();
             let read = move |range: Range<&[u8]>| keys.engine().range(&version, range);

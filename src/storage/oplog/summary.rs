@@ -1,5 +1,5 @@
-//! The summary of a full segment: a file with the segment's part of the index, so that a start need not read the segment. A missing
-//! or damaged summary only makes the start slower.
+//! The summary of a full segment (one file of the op log). It is a second file with that segment's part of the log's index, so that
+//! a starting node need not read the segment. A missing or damaged summary only makes the start slower.
 
 use std::fs;
 use std::io;
@@ -40,8 +40,9 @@ pub(super) fn read(segment: &Segment) -> io::Result<Option<SegmentSummary>> {
     Ok(summary.filter(|summary| summary.end == length))
 }
 
-/// Numbers of 8 bytes: the segment's salt, end and last position. Then for each origin: node, incarnation, last
-/// counter, bytes, number of anchors. Then for each anchor: counter, position, offset, bytes before.
+/// Encodes a summary as a series of 8-byte numbers. It begins with the segment's checksum salt, its end offset and its last op's
+/// position. Each origin follows, with its node, incarnation, last counter, size of its ops, and number of *anchors* (indexed ops).
+/// Each anchor follows its origin, with its counter, position, offset, and the size of the origin's earlier ops.
 fn encode(segment: &Segment, summary: &SegmentSummary) -> Vec<u8> {
     frame::seal(VERSION, |bytes| {
         let mut write =

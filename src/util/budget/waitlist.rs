@@ -28,7 +28,7 @@ impl Waitlist {
         self.length.load(SeqCst)
     }
 
-    /// Whether a new task of this rank would be the first.
+    /// Whether a new task would be at the head of the queue. A lower `rank` means a higher priority.
     pub(super) fn would_be_first(&self, rank: usize) -> bool {
         self.length() == 0 || self.tasks.lock().keys().next().is_none_or(|(first, _)| rank < *first)
     }

@@ -26,7 +26,10 @@ fn bound_after(now: WallMs) -> Deadline {
     (WallMs(now.0.saturating_add(1)), Key::default())
 }
 
-/// Invariant: `taken <= complete <= known`, and all entries of `counts` lie between `taken` and `known`.
+/// The keys that expire next, in the order of their expiry.
+///
+/// Three bounds divide that order, and `taken <= complete <= known` always holds. All scheduled keys (`counts`) lie between `taken`
+/// and `known`.
 pub(super) struct ExpirySchedule {
     /// The scheduled keys, each with the count 1. A *walk* (the scan that fills the schedule) reads an older snapshot, so a commit
     /// may cancel a deadline before the walk finds it. The count is then -1. When the walk finds the deadline, it adds 1, which

@@ -1,4 +1,4 @@
-//! The records that a request names, and how to bring them into the caches.
+//! The records that a request names, and how to load them into the store's in-memory caches.
 
 use std::sync::Arc;
 
@@ -8,7 +8,7 @@ use causeway_storage::{Snapshot, Storage};
 
 use super::POOL_READ_BYTES;
 
-/// How many of a collection's first or last elements the read pool loads into the caches.
+/// How many of a collection's first or last elements the read pool loads into the store's in-memory caches.
 const END_RECORDS: usize = 8;
 
 pub struct WantedRecord {
@@ -55,7 +55,7 @@ impl WantedRecord {
         }
     }
 
-    /// Reads the record into the caches. Ignores an error, because the request will meet and report the same one.
+    /// Reads the record into the store's in-memory caches. Ignores an error, because the request will meet and report the same one.
     pub(super) fn read(&self, snapshot: &dyn Snapshot) {
         let _ = self.try_read(snapshot);
     }

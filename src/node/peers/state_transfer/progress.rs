@@ -16,7 +16,7 @@ pub struct TransferProgress {
     pub keys: u64,
     /// The bytes of the chunks transferred so far.
     pub bytes: u64,
-    /// About how many keys the whole state has.
+    /// About how many keys the whole state transfer has.
     pub all_keys: u64,
 }
 
@@ -51,7 +51,7 @@ pub struct Transfers {
     incoming: Mutex<Option<TransferProgress>>,
     /// Whether `incoming` is set. This is an atomic, because every read checks it and should not take a lock.
     is_receiving_state: AtomicBool,
-    /// The bytes of the incoming state that were received, but are not on the disk yet.
+    /// The bytes of the incoming state transfer that were received, but are not on the disk yet.
     unflushed_bytes: AtomicU64,
     totals: Mutex<TransferTotals>,
 }
@@ -87,7 +87,7 @@ impl Transfers {
         self.is_receiving_state.load(Ordering::Acquire)
     }
 
-    /// Counts a chunk of this node's state that a peer has accepted.
+    /// Counts a chunk of an outgoing state transfer that the peer has accepted.
     pub fn record_sent(&self, keys: u64, bytes: u64) {
         let mut totals = self.totals.lock();
         totals.sent_keys += keys;

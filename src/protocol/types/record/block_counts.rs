@@ -23,7 +23,7 @@ const UNKNOWN: u64 = u64::MAX;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BlockCounts {
     kind: CollectionType,
-    /// The first address of each block but the first.
+    /// The boundaries between the blocks: for each block but the first, the address (sort key) at which it begins.
     fences: Arc<Fences>,
     counts: Vec<u64>,
     /// The sum of the known counts.
@@ -42,7 +42,8 @@ pub struct BlockCounts {
 pub(crate) struct MixedMembers {
     /// An upper bound for the number of these members.
     pub(crate) count: u64,
-    /// A lower bound for the start of the [lives](BlockCounts::since) of the key in which the values of these members were written.
+    /// No value of these members belongs to a [life](BlockCounts::since) of the key (the period from its creation to its expiry)
+    /// that began before this time.
     pub(crate) since: WallMs,
 }
 
@@ -54,7 +55,7 @@ pub struct BlockCut {
     pub fence: Name,
 }
 
-/// Ascending addresses in one contiguous buffer, which is fast to copy and to search.
+/// The boundaries between blocks: ascending addresses of elements, in one contiguous buffer that is fast to copy and to search.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Fences {
     bytes: Vec<u8>,

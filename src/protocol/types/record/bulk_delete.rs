@@ -1,4 +1,4 @@
-//! Bulk deletes: an entry deletes many elements without listing them.
+//! Bulk deletes: an *entry* (an op's change of one key) deletes many elements without listing them.
 //!
 //! The entry says which ops its writer had seen, and deletes each value that one of these ops wrote. Every node has these ops
 //! before it applies the entry, so the result is the same as if the entry listed the values by their dots:
@@ -32,7 +32,7 @@ pub struct DeleteMask {
 }
 
 impl DeleteMask {
-    /// Returns the address ranges in which the delete removes values. For a sorted set, they include the score index.
+    /// Returns the ranges of elements in which the delete removes values. For a sorted set, they include the score index.
     pub(crate) fn ranges(&self) -> Vec<NameRange> {
         let kind = self.delete.kind;
         match self.delete.spared.clone().map(RangeInclusive::into_inner) {

@@ -28,8 +28,8 @@ pub struct PlainRecord<'a> {
 }
 
 pub enum ElementRecord<'a> {
-    /// A record with one sibling (a [`PlainRecord`]), and the [bytes](Name::as_bytes) of its address. The address contains the
-    /// element's whole name.
+    /// A record with one sibling (a [`PlainRecord`]), and the [bytes](Name::as_bytes) of its address within the collection. These
+    /// bytes contain the element's name in full, not shortened to a prefix and a hash.
     Plain(&'a [u8], PlainRecord<'a>),
     Whole(Name, Siblings),
 }
@@ -42,11 +42,11 @@ pub trait RecordCursor {
     fn count(&mut self) -> Result<u64, Unreadable>;
 }
 
-/// Why a bulk delete must list an element in its entry, and leave a tombstone with resets in the element's record.
+/// Why a bulk delete must name an element explicitly in its op, and leave a tombstone with resets in the element's record.
 #[derive(Clone, Copy, Debug)]
 pub enum ResetNeed {
-    /// The record holds a value, and also resets or tombstones from an earlier delete. The new tombstone must carry those resets
-    /// on.
+    /// The record holds a value, and also resets or tombstones from an earlier delete. The new tombstone replaces them, so it must
+    /// include those resets.
     Carried,
     /// The record holds a counter shard of an origin other than `own`, the deleting origin. That shard needs a new reset.
     New { own: Option<Origin> },
@@ -123,12 +123,13 @@ pub trait KeyStates {
     /// Returns the block counts of a collection, if the store has them. Without them, a read by rank walks from an end.
     fn block_counts(&self, key: &str, kind: CollectionType) -> Result<Option<Arc<BlockCounts>>, Unreadable>;
 
-    /// Iterates over the records to which `need` applies, in any order. It may also return other records, and may return a record
-    /// more than once. A store with an index returns few other records.
+    /// Iterates over the element records in which a bulk delete must leave resets for the reason `need`, in any order. It may also
+    /// return other records, and may return a record more than once. A store with an index returns few other records.
     fn elements_with(&self, need: ResetNeed, key: &str, kind: CollectionType) -> ElementRecords<'_>;
 }
 
-/// A store without optimizations: it has no digests, cursors, caches, counts or indexes. Its methods are those of [`KeyStates`].
+/// A store without optimizations: it has no checksums of strings, cursors, caches, counts or indexes. Its methods are those of
+/// [`KeyStates`].
 pub trait PlainKeyStates {
     fn siblings(&self, key: &str) -> Result<Siblings, Unreadable>;
 

@@ -35,9 +35,9 @@ impl OpSize {
     pub const KEY_WEIGHT: usize = 320;
     const ELEMENT_WEIGHT: usize = 128;
 
-    /// Estimates the size that a transaction had counted for its changes, from the entries that these changes became. The
-    /// transaction did not count the resets and counter shards that the node added when it built the entries, so the estimate
-    /// leaves them out, too.
+    /// Estimates the size that a transaction had counted for its changes, from the op's `entries` (one for each changed key). The
+    /// transaction did not count the resets and counter shards that the node added when it built the op, so the estimate leaves
+    /// them out, too.
     pub fn of_entries(entries: &[Entry]) -> Self {
         let string_bytes =
             |value: &Option<Value>| value.as_ref().and_then(Value::string).map_or(0, |it| it.as_bytes().len());

@@ -1,5 +1,5 @@
-//! *Ties*: members of a sorted set whose addresses don't determine their order. The address of a long name holds only a prefix and a
-//! hash of it, so long names with the same prefix are stored in the order of their hashes.
+//! *Ties*: members of a sorted set that the store does not keep in the order of their names. For a long name, a record's address
+//! (its sort key) holds only a prefix and a hash. So long names with the same prefix are stored in the order of their hashes.
 
 use std::collections::VecDeque;
 use std::iter::Peekable;
@@ -8,8 +8,8 @@ use super::limits::Result;
 use crate::types::record::Name;
 use crate::types::view::Element;
 
-/// The store orders long names with a common prefix by their hashes. A walk sorts such ties in memory, up to this number and
-/// `MAX_TIE_BYTES` bytes of names. Beyond either limit, the ties stay in the order of their hashes.
+/// The store orders members whose long names share a prefix by a hash of the name. A scan sorts such *ties* by name in memory, up
+/// to this number of them and `MAX_TIE_BYTES` bytes of names. Beyond either limit, they stay in the order of their hashes.
 pub(super) const MAX_TIES: usize = 256;
 pub(super) const MAX_TIE_BYTES: usize = 16 << 20;
 
@@ -19,7 +19,8 @@ pub(super) struct TieOrder {
     pub(super) is_reverse: bool,
 }
 
-/// An iterator adapter that sorts consecutive long names with a common prefix by their bytes.
+/// An iterator adapter that sorts *ties* by name: consecutive members whose long names share a prefix, and which the store orders
+/// by a hash of the name.
 pub(super) struct TieSorter<I: Iterator> {
     elements: Peekable<I>,
     order: TieOrder,

@@ -17,18 +17,18 @@ use crate::types::record::{
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Collection {
     pub kind: CollectionType,
-    /// When the shown life began. Elements of lives that began earlier are hidden.
+    /// When the key was created, or written again after it had expired. Elements from before such an expiry are hidden.
     pub(crate) since: WallMs,
     /// Whether the key may still store hidden elements of an earlier [life](super::life), that is, from before it expired and was
     /// written again.
     pub(crate) has_earlier_life: bool,
-    /// The number of shown elements; `None` if only a walk can count them, because of `legacy`.
+    /// The number of shown elements; `None` if the key has data of earlier releases (`legacy`), so that only a scan can count them.
     pub(crate) count: Option<u64>,
     /// How many of the shown elements are [notes](Name::is_note): records with a stream's metadata, such as its consumer groups.
     pub(crate) notes: u64,
     /// How many records of this type the key has, hidden ones and tombstones included.
     pub(crate) records: u64,
-    /// The highest [ordinal](crate::types::Meta::ordinal) that any field has received.
+    /// The highest [number in the order of insertion](crate::types::Meta::ordinal) that any field of the hash has received.
     pub(crate) last_ordinal: u64,
     pub(crate) legacy: LegacyLayer,
 }
@@ -73,7 +73,8 @@ impl Element {
         self.borrowed().score()
     }
 
-    /// Returns the element's address in the [order that clients see](NameRange::in_order).
+    /// Returns the element's sort key in the [order that clients see](NameRange::in_order). For a member of a sorted set, that is
+    /// its address in the score index.
     pub fn ranked_address(&self) -> Name {
         match self.address.kind() {
             CollectionType::SortedSet => self.address.by_score(self.score()),
@@ -129,8 +130,8 @@ impl Collection {
         })
     }
 
-    /// Returns the collection with `last_ordinal` set to the highest ordinal in `heads`, the siblings that represent the collection
-    /// in its key's record.
+    /// Returns the collection with `last_ordinal` set to the highest insertion number of a field that `heads` record. `heads` are
+    /// the siblings that represent the collection in its key's record.
     pub(super) fn numbered_by(self, heads: &[&Sibling]) -> Self {
         Self { last_ordinal: heads.iter().map(|head| head.meta().ordinal).max().unwrap_or(0), ..self }
     }
@@ -143,7 +144,7 @@ impl Collection {
         }
     }
 
-    /// Whether the collection has no element. With legacy forms, this may have to read elements.
+    /// Whether the collection has no element. If the key has data of earlier releases, this may have to read elements.
     pub fn is_empty(&self, key: &str, records: &dyn KeyStates) -> Result<bool, Unreadable> {
         match self.count {
             Some(count) => Ok(count == 0),
@@ -189,7 +190,7 @@ impl Collection {
         Ok(strings.into_iter().enumerate().filter(has_lost).map(|(_, sibling)| sibling).collect())
     }
 
-    /// Iterates over the elements in a range of this collection's type.
+    /// Iterates over the shown elements in `range`, which must be a range for this collection's type.
     pub fn elements<'a>(
         &self,
         key: &str,
@@ -274,8 +275,8 @@ impl Collection {
 
     /// Returns the element of a record, if it is shown. `name` is the field's name if a legacy map also holds this field.
     fn element(&self, address: &Name, record: &Siblings, name: Option<CompactBytes>) -> Option<Element> {
-        // A tombstone does not store the long name of its element. Without this check, it would be mistaken for the field with the
-        // empty name.
+        // If an element's name is too long for the record's address, only its values store the name, and a tombstone does not.
+        // Without this check, such a tombstone would be mistaken for the field with the empty name.
         if name.is_none() && !record.has_value() {
             return None;
         }
@@ -347,7 +348,7 @@ impl Collection {
         !sibling.value.is_tombstone() && is_of_life(sibling.meta().since, self.since) && !self.legacy.hides(sibling)
     }
 
-    /// Returns the ordinal of a field. If nodes have added it concurrently, the lowest ordinal wins.
+    /// Returns a hash field's number in the order of insertion. If nodes have added the field concurrently, the lowest number wins.
     pub(crate) fn ordinal(&self, record: &Siblings) -> u64 {
         record.iter().filter(|sibling| self.shows(sibling)).map(|sibling| sibling.meta().ordinal).min().unwrap_or(0)
     }
@@ -392,7 +393,8 @@ pub(super) fn is_of_life(since: WallMs, beginning: WallMs) -> bool {
     since >= beginning
 }
 
-/// Returns the whole name of an element that is shown.
+/// Returns the name of an element that is shown. A short name is part of the record's address, and a long one is stored in the
+/// record.
 fn name_of(address: &Name, record: &Siblings) -> CompactBytes {
     match address.short() {
         Some(name) => name.into(),

@@ -19,7 +19,8 @@ fn continued<'a>(entry: &EntryBuilder<'a>, add: Add) -> Result<Option<KeyValue<'
     Ok(values.pop())
 }
 
-/// Increments a counter. The entry keeps the base and the counter shards of other origins, and replaces all other siblings.
+/// Increments a counter. The write keeps the counter shards of other origins, and the *base*: the string to which the shards are
+/// added. It replaces all other siblings.
 pub(super) fn add(mut entry: EntryBuilder<'_>, add: Add) -> Result<PreparedEntry, ChangeError> {
     let Add { amount, ttl, .. } = add;
     let next = entry.next;

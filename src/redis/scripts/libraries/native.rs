@@ -1,4 +1,5 @@
-//! Helpers for the libraries in Rust: checks of arguments, and the [`ScriptMeter`] that keeps them within the limits.
+//! Helpers for the Lua libraries that are written in Rust: checks of arguments, and the [`ScriptMeter`] that enforces a script's
+//! limits of time and memory.
 
 use std::borrow::Cow;
 

@@ -1,4 +1,4 @@
-//! Restores the state at a given moment from an archive.
+//! Restores a node's data from an archive, as it was at a given moment.
 
 use std::collections::BTreeSet;
 

@@ -24,8 +24,8 @@ use crate::disk::record::{self, RecordKey};
 const ROUND_RECORDS: usize = 1_024;
 const ROUND_BYTES: usize = 8 << 20;
 
-/// How many elements `find_gaps` reads from each end of a collection. This is more than a pop such as `LPOP` prefetches, so the first
-/// pop finds the gaps on its way already cached.
+/// How many elements `find_gaps` reads from each end of a collection, to cache the ranges of deleted records (*gaps*) there. This
+/// is more than a pop such as `LPOP` prefetches, so the first pop finds the gaps on its way already cached.
 const GAP_SEARCH_ELEMENTS: usize = 64;
 
 /// Writes to the engine, as keys with their values. A value of `None` deletes the record.
@@ -40,7 +40,7 @@ pub(crate) struct GcPassRound {
     gc_pass: GcPass,
     version: ReadVersion,
     /// The engine keys of the records that this round must rewrite. For an element's record, the second value has the necessary
-    /// writes, computed from the state `version`. For a record of the [reset index](super::layout) it is `None`, and `finish`
+    /// writes, computed from the snapshot `version`. For a record of the [reset index](super::layout) it is `None`, and `finish`
     /// computes the writes.
     found: Vec<(UserKey, Option<Rewrites>)>,
     /// The key at which the next round continues. `None` if the range is done.
@@ -102,7 +102,8 @@ fn prefix_of(stored: &[u8]) -> Result<ElementPrefix, StorageError> {
 }
 
 impl GcPassRound {
-    /// Begins a round of the next GC pass in the queue. Returns `None` if there is no pass. Call between writes.
+    /// Begins a round of the next GC pass in the queue. Returns `None` if there is no pass. No write to the engine may run during
+    /// this call.
     pub(crate) fn begin(engine: &Engine) -> Option<Self> {
         let mut gc_passes = engine.gc_passes.lock();
         let (id, gc_pass) = gc_passes.front()?.clone();
@@ -123,16 +124,16 @@ impl GcPassRound {
             bytes += value.len();
             let rewrites = self.rewrites(engine, &self.version, &key, &value)?;
             if !rewrites.is_empty() {
-                // A record with an empty value belongs to the reset index (see `layout`). Whether it must be deleted depends on its
-                // element's record, which a concurrent write may change. So the result is not kept here, and `finish` computes it
-                // again.
+                // A record with an empty value belongs to the reset index, which lists the elements for which a bulk delete must
+                // leave resets. Whether such a record must be deleted depends on its element's record, which a concurrent write may
+                // change. So `rewrites` is not kept for it, and `finish` computes the writes again.
                 self.found.push((key, (!value.is_empty()).then_some(rewrites)));
             }
         }
         Ok(())
     }
 
-    /// Rewrites the records that were found, and stores the progress. Call between writes.
+    /// Rewrites the records that were found, and stores the progress. No other write to the engine may run during this call.
     pub(crate) fn finish(mut self, engine: &Engine) -> Result<(), StorageError> {
         let now = engine.now();
         let buffer = &now.buffers[0];

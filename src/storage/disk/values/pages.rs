@@ -23,7 +23,7 @@ const PAGE_BYTES: usize = 16 << 10;
 pub(crate) struct PagedValue {
     pub(crate) key: Key,
     pub(crate) dot: Dot,
-    /// `None` if the value lies in a table.
+    /// Where the value lies in a value file; `None` if it is stored in a table of the LSM tree.
     pub(crate) pointer: Option<ValuePointer>,
 }
 

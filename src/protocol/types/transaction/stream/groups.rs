@@ -1,8 +1,8 @@
 //! Consumer groups and their consumers.
 //!
-//! Each `XREADGROUP` writes the note of its group, and that value survives a concurrent `XGROUP DESTROY`. To keep the group from
-//! coming back, `XGROUP CREATE` writes a second note, which nothing writes again: the *creation*. A value of the group counts
-//! only while its creation exists.
+//! A group's state is stored in a *note*, a metadata element of the stream. Each `XREADGROUP` writes that note, and the written value
+//! survives a concurrent `XGROUP DESTROY`. To keep the group from coming back, `XGROUP CREATE` writes a second note, which nothing
+//! writes again: the *creation*. A value of the group's note counts only while its creation exists.
 //!
 //! ```text
 //! op   command                its node had   creation   group
@@ -66,12 +66,13 @@ impl Keyspace<'_> {
         } else if creations.is_empty() {
             values.retain(ConsumerGroup::predates_creations);
         }
-        // If nodes have concurrently created groups of the same name, these merge into one group. It exists for as long as any of
-        // their creation notes does.
+        // If nodes have concurrently created groups of the same name, these merge into one group. It exists for as long as the
+        // creation note of any of them does.
         //
-        // Each of them stores its positions in old lanes (the entries of earlier processes) in a separate note, whose name includes
-        // its `epoch`. The merged group keeps only one epoch, so it would find only one of these notes. Therefore load the
-        // positions from all of them before the merge.
+        // A group has one read position for each process that has added entries. It stores the positions for earlier processes in a
+        // separate metadata element, whose name includes the group's `epoch` (its random id and version). The merged group keeps
+        // only one epoch, so it would find only one of these elements. Therefore load the positions from all of them before the
+        // merge.
         if values.windows(2).any(|pair| pair[0].epoch != pair[1].epoch) {
             for value in &mut values {
                 value.positions = self.all_positions(at, value)?;
@@ -80,8 +81,8 @@ impl Keyspace<'_> {
         Ok(values.into_iter().reduce(ConsumerGroup::merged))
     }
 
-    /// Writes the *note* (a metadata element) that marks the creation of a group, and returns the first value of
-    /// [`ConsumerGroup::epoch`].
+    /// Writes the *note* (a metadata element) that marks the creation of a group. Returns the new group's [`ConsumerGroup::epoch`],
+    /// which contains a random id that tells it from other groups of the same name.
     fn put_creation(&mut self, at: GroupName<'_>) -> Result<u64> {
         let creation = (self.op.id as u32).max(1);
         self.put_note(at.key, &at.creation(), &creation)?;

@@ -1,6 +1,8 @@
-//! Keys that have only the forms of release 0.2.0: strings, legacy counter shards and legacy maps. Each sibling expires by itself.
+//! Keys that have only the stored forms of release 0.2.0: strings, legacy counter shards and legacy maps. Each sibling expires by
+//! itself.
 //!
-//! The functions that replace a current rule for such keys return `None` for any other key.
+//! Some functions here override the current rules for such keys. They return `None` for any other key, to which the current rules
+//! apply.
 
 use super::elements::LegacyLayer;
 use super::forms::{self, SINCE, has_fields, old_map, old_shard};
@@ -18,8 +20,8 @@ pub(crate) fn expiry_of(key: &Siblings, sibling: &Sibling) -> Expiry {
         Value::Legacy(LegacyValue::CounterShard(_)) if !sibling.expiry.is_set() => {
             key.shards().map(|shard| shard.expiry).max()
         }
-        // A map that has only marks of deleted fields lasts as long as the other maps. Otherwise the deleted fields would come
-        // back.
+        // A legacy map is a whole hash in one sibling. If it has only markers of deleted fields, it lasts as long as the key's
+        // other maps. Otherwise the deleted fields would come back.
         Value::Legacy(LegacyValue::Map(map)) if map.is_empty() => {
             key.iter().filter(|other| has_fields(&other.value)).map(|other| other.expiry).reduce(Expiry::last_to_end)
         }
@@ -62,7 +64,7 @@ fn value_of<'a>(key: &Siblings, members: Vec<&'a Sibling>, shown: ShownValue) ->
 }
 
 /// Counts the values of a key in the same way as the totals that release 0.2.0 stored: all counter shards are one value, and so are
-/// all maps.
+/// all legacy maps (hashes in one sibling).
 pub(crate) fn value_count(key: &Siblings) -> Option<usize> {
     if key.has_new_forms() {
         return None;
