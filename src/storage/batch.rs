@@ -18,7 +18,7 @@ pub struct CommitBatch {
 
 /// The place of a [large](Value::large_bytes) value in the bytes of its op.
 pub(super) struct LargeValue {
-    /// The index of the op in the batch.
+    /// The index of the value's op among the ops of this commit.
     pub(super) op: usize,
     pub(super) key: Key,
     pub(super) offset: u64,

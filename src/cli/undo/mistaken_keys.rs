@@ -24,9 +24,9 @@ const CREATION_DOTS_BYTES: usize = 48;
 pub(super) enum LaterOutcome {
     /// No client has written or deleted the key since the mistake (the delete that the user wants to undo).
     Lost,
-    /// A client has written the key since the mistake.
+    /// A client has written the key since the delete that the user wants to undo.
     Written,
-    /// A client has deleted the key since the mistake.
+    /// A client has deleted the key again since the delete that the user wants to undo.
     Deleted,
     /// Another flush, such as a concurrent `FLUSHDB` at another node, has deleted the same value.
     FlushedTwice,
@@ -61,9 +61,9 @@ pub(super) struct MistakenKey {
     pub(super) lost_by: Arc<Dot>,
     pub(super) later_outcome: LaterOutcome,
     is_collection: bool,
-    /// The creation dots of the session that the mistake has deleted; empty if the key is not a session.
+    /// If the deleted key was a session, its creation dots; otherwise empty.
     creation_dots: CreationDots,
-    /// Whether a client has given the key an expiry since the mistake.
+    /// Whether a client has given the key an expiry since the delete that the user wants to undo.
     pub(super) may_expire: bool,
     /// Whether a client's change to the key was concurrent with the undo. That is so if the client's node had not yet seen all of
     /// the undo's writes to the key. It is also so if the change is an [amendment](MistakenKeys::amendments) that the undo has read
@@ -86,17 +86,18 @@ pub(super) struct MistakenKeys {
     /// The flushes to undo, by the origin of their ops. A large flush consists of several ops, and the user names only the first. So
     /// the undo checks whether later ops of the same origin continue that flush.
     flushes: BTreeMap<Origin, KeyDeletes>,
-    /// The first op of the next flush after the mistake, not counting flushes that affect only databases which the undo excludes.
-    /// The report tells the user about it, because it may be the rest of the mistaken flush, which has continued after a pause.
+    /// The first op of the next `FLUSHDB` or `FLUSHALL` after the deletes to undo, unless it affects only databases that the undo
+    /// excludes. The report tells the user about it, because it may be the rest of the flush to undo, which has continued after a
+    /// pause.
     pub(super) later_flush: Option<Dot>,
-    /// The ops of other flushes that have deleted the same values as the mistake.
+    /// The ops of other `FLUSHDB` or `FLUSHALL` commands that have deleted the same values as the ops to undo.
     pub(super) rivals: BTreeSet<Dot>,
-    /// The keys that the mistake has deleted twice, with a client's write between the two deletes. Each has the dot of the first
-    /// delete.
+    /// The keys that the ops to undo have deleted twice, with a client's write between the two deletes. Each has the dot of the
+    /// first delete.
     pub(super) rewritten: BTreeMap<Key, Arc<Dot>>,
-    /// The ops of the mistake that have been read so far.
+    /// The ops to undo that have been read so far.
     pub(super) deletes: BTreeSet<Dot>,
-    /// For each database that the undo excludes, how many of its keys the mistake has deleted.
+    /// For each database that the undo excludes, how many of its keys the ops to undo have deleted.
     pub(super) left_out: BTreeMap<usize, u64>,
     /// The state of each deleted key. While the map grows, it briefly holds its entries twice. Boxing the states keeps those entries
     /// small.
@@ -107,8 +108,8 @@ pub(super) struct MistakenKeys {
     /// modified a value that the mistake deletes: it has deleted elements, changed the expiry, or written to the session. The undo
     /// applies the amendments to the old values before it sends those values to the cluster.
     pub(super) amendments: BTreeMap<Dot, BTreeSet<Key>>,
-    /// Whether the undo has begun to rebuild the old values in the [temporary store](super::saved). [Amendments](Self::amendments)
-    /// that the undo reads after that can't be applied to those values.
+    /// Whether the undo has begun to rebuild the old values in the [temporary store](super::saved). If it reads a [concurrent change
+    /// to such a value](Self::amendments) after that, it can no longer apply the change.
     pub(super) is_sealed: bool,
     /// For each origin, the ops that this origin is known to have seen. They are collected from each of its ops: the op itself, the
     /// op's dependencies, and the op's `parents` (the last ops of the same node's earlier incarnations).
@@ -174,9 +175,9 @@ impl MistakenKeys {
         let is_beside = flushed.is_some_and(|bits| bits >> database & 1 == 1) && !entry.replaces.is_empty();
         let later_outcome = match entry.deletes_key() {
             true if flushed.is_none() || entry.is_of_flush() => LaterOutcome::Lost,
-            // The key was deleted by another command that shares the flush's op. Don't check here that the flush covers the key's
-            // database, because the op does not always show that. `flushed` includes a database only if the flush itself has deleted
-            // a key there, and the op's other commands may have changed every key of that database.
+            // The key was deleted by another command that shares the op of the `FLUSHDB` or `FLUSHALL`. Don't require that the key's
+            // database is in `flushed`, which can be incomplete. It lists a database only if the flush itself has deleted a key
+            // there, and the op's other commands may have changed every key of that database.
             true => LaterOutcome::DeletedBeside,
             false if is_beside && !entry.is_delete() => LaterOutcome::Written,
             false => return self.record_later(dot, entry, false),
@@ -258,7 +259,8 @@ impl MistakenKey {
         }
     }
 
-    /// Whether an entry writes to the same session that the mistake has deleted: it names one of that session's creation dots.
+    /// Whether `entry`, a later op's change to this key, writes to the deleted session: it names one of that session's creation
+    /// dots.
     fn is_continued_by(&self, entry: &Entry) -> bool {
         entry
             .creation_dots
@@ -285,7 +287,7 @@ impl MistakenKey {
         }
     }
 
-    /// Records that a client has changed the key. `seen` has the ops that the entry's origin had when it wrote the entry.
+    /// Records that a client has changed the key. `seen` has the ops that the client's node had when it made the change.
     fn record_change(&mut self, entry: &Entry, seen: &VersionVector) {
         let LaterOutcome::Returned(returned) = &mut self.later_outcome else {
             self.later_outcome = if entry.is_delete() { LaterOutcome::Deleted } else { LaterOutcome::Written };
@@ -297,8 +299,8 @@ impl MistakenKey {
     }
 }
 
-/// Whether an entry changes elements of a collection, and does not delete or replace the whole key. Deleting the last element counts
-/// as a change of elements.
+/// Whether `entry`, an op's change to one key, changes elements of a collection, and does not delete or replace the whole key.
+/// Deleting the last element counts as a change of elements.
 fn changes_only_elements(entry: &Entry) -> bool {
     use KeyCause::{LastElement, SPop, ZRemRangeByLex, ZRemRangeByRank, ZRemRangeByScore};
     match entry.value {

@@ -17,8 +17,8 @@ use super::mistaken_keys::MistakenKeys;
 use super::unreadable;
 use crate::failure::CliError;
 
-/// How many keys are sampled from each flush that precedes the mistake in the archive. The sample shows whether that flush was
-/// concurrent with the mistake, and has deleted the same values.
+/// How many keys are sampled from each `FLUSHDB` or `FLUSHALL` that the archive has before the deletes to undo. The sample shows
+/// whether that command was concurrent with those deletes, and has deleted the same values.
 const SAMPLED_KEYS: usize = 64;
 
 /// Replays the archive into a temporary store, and returns that store with the old values of the deleted keys. Also adds to
@@ -52,8 +52,8 @@ pub(super) fn restore(
     Ok(state)
 }
 
-/// Whether the temporary store has a value for a key, expired or not. It has none if another delete, concurrent with the mistake,
-/// comes first in the archive: the replay has then already deleted the value when it reaches the mistake.
+/// Whether the temporary store has a value for a key, expired or not. It has none if the archive has another, concurrent delete
+/// before the delete to undo: the replay has then already applied that other delete.
 pub(super) fn has_value(saved: &dyn KeyStates, key: &str) -> Result<bool, CliError> {
     let presence = Keyspace::new(saved, KeyspaceLimits::NONE, WallMs(0)).presence(key);
     Ok(presence.map_err(unreadable)? != KeyPresence::Missing)
@@ -77,7 +77,8 @@ struct EntryFilter<'a> {
 
 impl EntryFilter<'_> {
     /// Removes from `op` the entries (changes of keys) that must not be replayed into the temporary store. An entry stays if it
-    /// precedes the mistaken delete of its key, or if it is an [amendment](MistakenKeys::amendments).
+    /// precedes the delete of its key that the user wants to undo, or if it is a [concurrent change to the deleted
+    /// value](MistakenKeys::amendments).
     fn apply(&mut self, op: &mut Op) {
         if self.pending.remove(&op.dot) {
             self.find_rivals(op);

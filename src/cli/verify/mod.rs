@@ -53,7 +53,7 @@ struct Difference {
     keys: Vec<KeyDifference>,
     /// The keys are divided into 256 buckets, each with a hash of its own. This is the number of buckets whose hashes differ.
     buckets: usize,
-    /// How many of the differing buckets were searched only in part, or not at all.
+    /// How many of the buckets (groups of keys) whose hashes differ were searched only in part, or not at all.
     buckets_left_out: usize,
 }
 
@@ -167,8 +167,8 @@ async fn difference(
     Ok(Difference { nodes, keys, buckets: buckets.len(), buckets_left_out: buckets.len() - done })
 }
 
-/// Fetches one bucket from both nodes, and retries until they have the same ops. Returns `None` if that does not
-/// happen by the deadline.
+/// Fetches one bucket (a group of keys with its own fingerprint) from both nodes, and retries until they have the same ops. Returns
+/// `None` if that does not happen by the deadline.
 async fn both_buckets(
     client: &NodeClient,
     (one, other): (&str, &str),

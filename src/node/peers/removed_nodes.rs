@@ -29,7 +29,7 @@ impl RemovedNodes {
         Self { addresses, stored }
     }
 
-    /// Returns what to store, if the removals have changed since the last call.
+    /// Returns the agreed removals of nodes in the form for the data directory, if they have changed since the last call.
     pub(crate) fn take_changed(&mut self, present: &AgreedRemovals) -> Option<StoredRemovals> {
         if *present == self.stored {
             return None;

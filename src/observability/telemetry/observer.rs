@@ -21,7 +21,7 @@ use crate::START_TIMEOUT;
 pub(super) struct SpanQueue {
     pub(super) recorded: Arc<RecordedOps>,
     pub(super) events: SyncSender<SpanEvent>,
-    /// Events that did not fit into the queue.
+    /// Counts the events that were dropped because the queue was full.
     pub(super) lost: IntCounter,
 }
 

@@ -19,8 +19,9 @@ const VERSION: u8 = 1;
 
 /// The longest pause between two ops of one `FLUSHDB` or `FLUSHALL`. An op after a longer pause counts as another flush.
 const MAX_FLUSH_PAUSE_MS: u64 = 10_000;
-/// The longest pause between two ops of one `FLUSHALL`, if they have no database in common. The limit is stricter, because two such
-/// ops are more likely two separate flushes: within one `FLUSHALL`, an op rarely ends exactly at the last key of a database.
+/// The longest pause between two ops of one `FLUSHALL`, if they delete from different databases only. This is shorter than the limit
+/// for other ops, because two such ops are more likely two separate flushes: within one `FLUSHALL`, an op rarely ends exactly at the
+/// last key of a database.
 const MAX_PAUSE_BETWEEN_DATABASES_MS: u64 = 1_000;
 
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
@@ -93,7 +94,7 @@ impl ArchivedBatch {
 /// A summary of the keys that were deleted by one op, or by all ops of one `FLUSHDB` or `FLUSHALL`.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 pub struct KeyDeletes {
-    /// The first op.
+    /// The dot of the op that deleted the keys; if there were several ops, that of the first.
     #[n(0)]
     pub dot: Dot,
     /// The times of the first and the last op, by their writer's clock.
@@ -146,14 +147,14 @@ impl KeyDeletes {
 }
 
 impl OpFileFrame {
-    /// Returns the frame with its prefix.
+    /// Encodes the frame, preceded by its length and the complement of that length.
     pub fn encode(&self) -> Vec<u8> {
         let frame = dto::seal(VERSION, self);
         let length = u32::try_from(frame.len()).expect("an op is far smaller than 4 GiB");
         [&length.to_le_bytes()[..], &(!length).to_le_bytes(), &frame].concat()
     }
 
-    /// Returns the length of the frame that follows a prefix.
+    /// Returns the length of a frame from the bytes that precede it: the length, and its complement as a check.
     pub fn length(prefix: [u8; PREFIX_BYTES]) -> Result<u64, FormatError> {
         let both = u64::from_le_bytes(prefix);
         let length = both as u32;

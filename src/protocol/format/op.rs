@@ -192,7 +192,7 @@ impl<'b, C> Decode<'b, C> for Entry {
         let touches = touches.unwrap_or_default();
         let meta = meta.map(Into::into);
         let mut elements = elements.map(List::into_vec).unwrap_or_default();
-        // Most elements have the same metadata as their entry, so they share its allocation.
+        // Most elements have the same metadata as the change to their key, so they share its allocation.
         for element in elements.iter_mut().filter(|element| element.meta == meta) {
             element.meta.clone_from(&meta);
         }

@@ -142,7 +142,7 @@ pub struct NodeReport {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct SessionReport {
-    /// The databases that the node's settings name.
+    /// The session databases in the node's settings.
     #[n(0)]
     pub configured: u16,
     /// The databases in `configured` that all members have reported as session databases.
@@ -172,7 +172,7 @@ pub struct BackupProgress {
     /// The archive has all ops that a majority of the members had at this cluster time.
     #[n(0)]
     pub horizon_ms: u64,
-    /// The time since `horizon_ms`.
+    /// The age of the continuous backup: the time that has passed since `horizon_ms`.
     #[n(1)]
     pub age_ms: u64,
 }
@@ -234,7 +234,7 @@ pub struct CacheReport {
     /// The total size of the keys and values in the caches.
     #[n(2)]
     pub bytes: u64,
-    /// The limit for that size. It is below the setting while the disk is nearly full.
+    /// The limit for the total size of the caches. It is below the configured limit while the disk is nearly full.
     #[n(3)]
     pub max_bytes: u64,
     #[n(4)]
@@ -297,7 +297,7 @@ pub struct DamageReport {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct MembersReport {
-    /// The ids that its configuration names as removed.
+    /// The node ids that the reporting node's configuration lists as removed.
     #[n(0)]
     pub removed: Vec<u32>,
     /// The nodes that pushed to the reporting node, but are not in its configuration.
@@ -347,10 +347,10 @@ pub struct LinkReport {
     /// The number of ops in this node's log that the peer lacks.
     #[n(6)]
     pub ops_to_ship: u64,
-    /// The size of these ops.
+    /// The size of the ops in this node's log that the peer lacks.
     #[n(7)]
     pub bytes_to_ship: u64,
-    /// When the first of these ops was accepted.
+    /// When the first of the ops that the peer lacks was accepted.
     #[n(8)]
     pub oldest_waiting_ms: Option<u64>,
     /// How long this node's latest writes took to reach the peer.
@@ -376,7 +376,7 @@ pub struct TransferReport {
     /// The number of bytes sent so far.
     #[n(3)]
     pub bytes: u64,
-    /// The approximate number of keys in the whole state.
+    /// The approximate number of keys that the whole state transfer has to send.
     #[n(4)]
     pub all_keys: u64,
     /// The estimated time that is left, if known.

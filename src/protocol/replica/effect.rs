@@ -233,7 +233,7 @@ impl Write {
 pub struct IdempotentRequest {
     /// The idempotency key: 1 to [`MAX_IDEMPOTENCY_KEY_BYTES`](super::MAX_IDEMPOTENCY_KEY_BYTES) bytes.
     pub key: Arc<str>,
-    /// What the client had seen. The response to a repeated request adds the write to this context.
+    /// What the client had seen. If the client retries the request, the response has this context plus the original write.
     pub context: CausalContext,
 }
 
@@ -390,7 +390,7 @@ pub struct AppliedDelete {
 }
 
 impl AppliedDelete {
-    /// Returns the subranges of `range` that lie outside of the gaps, in ascending order.
+    /// Returns the subranges of `range` that lie outside of the ranges which this delete has emptied (`gaps`), in ascending order.
     pub(super) fn outside_gaps(&self, range: NameRange) -> Vec<NameRange> {
         let mut subranges = vec![range];
         for gap in &self.gaps {
@@ -413,7 +413,7 @@ pub struct Gap {
 /// The replica's state except for the keys and the log, as of the last appended op. Every commit stores it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Checkpoint {
-    /// All ops up to `position` of the log.
+    /// The version vector of all ops up to the log position `position`.
     pub vector: VersionVector,
     /// The log position of the last op.
     pub position: u64,
@@ -429,7 +429,7 @@ pub struct Totals {
     /// Keys that have a value.
     pub keys: u64,
     pub conflicts: u64,
-    /// Values of all keys together; see [`Siblings::value_count`].
+    /// The total number of values in all keys; see [`Siblings::value_count`].
     pub siblings: u64,
 }
 
@@ -506,7 +506,7 @@ pub struct Visible {
 }
 
 impl Visible {
-    /// Returns the op's pub/sub messages for this node's subscribers; none if the op came too late.
+    /// Returns the op's pub/sub messages for this node's subscribers; none if the messages are too old to be delivered.
     pub fn messages(&self) -> &[Message] {
         if self.is_late { &[] } else { self.op.messages() }
     }
@@ -550,7 +550,7 @@ pub struct View {
     /// The *parents* of the incarnations in `vector`: the earlier incarnations of the same node that each one depends on. They tell
     /// which ops of earlier incarnations the vector includes without listing them.
     pub ancestry: Arc<Ancestry>,
-    /// The visible ops that the log does not contain.
+    /// The version vector at which the log begins: its ops are visible, but are not in the log.
     pub log_start_vector: VersionVector,
     /// The peers, in the order of the configured list.
     pub links: Vec<LinkView>,

@@ -210,9 +210,10 @@ impl PeerHorizon {
         if let Some((moment, _)) = self.delivering.take_if(has_arrived) {
             self.delivered = self.delivered.max(Some(moment));
         }
-        // This node watches for the arrival of a single op at the peer. After a restart of either node, the peer can lack ops of
-        // several incarnations of this node. The watched op is then one of the incarnation that `lacks` lists last. Its arrival
-        // proves nothing about the other incarnations, so the check above also requires that the peer lacks none of their ops.
+        // To measure progress, this node waits for one chosen op to reach the peer. After a restart of either node, the peer can
+        // lack ops of several incarnations of this node. The chosen op must then belong to the last incarnation in `lacks`, so drop
+        // a choice from any other. The op's arrival proves nothing about the other incarnations, so the check above also requires
+        // that the peer lacks none of their ops.
         self.delivering.take_if(|(_, last)| last.origin != newest.origin);
         self.delivering.get_or_insert((sent, newest.origin.dot(newest.last)));
     }

@@ -9,7 +9,8 @@ use super::{KeyStates, Seed, Unreadable, protocol};
 use crate::causality::Dot;
 use crate::types::{Entry, Key, KeySummary, Siblings};
 
-/// The dots and the summary of a key's siblings, without their values. An op that replaces all siblings needs no more than this.
+/// The dots of a key's siblings, and what the store needs for its totals and indexes, but not the values. An op that replaces all
+/// siblings needs no more than this.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct SiblingDots {
     pub(super) dots: Vec<Dot>,
@@ -58,8 +59,8 @@ impl StagedKeys {
         self.dot_cache.get(key).map_or_else(|| Ok((&self.siblings(key, states)?).into()), Ok)
     }
 
-    /// Returns a key's state before an op. Skips the read of the key's record if the op replaces all siblings and the key has no
-    /// [newer forms](KeySummary::has_new_forms), such as element counts.
+    /// Returns a key's state before an op. Skips the read of the key's record if the op replaces all siblings, and the key has no
+    /// [stored form that is newer than release 0.2.0](KeySummary::has_new_forms), such as element counts.
     pub(super) fn before(
         &self,
         key: &str,
@@ -72,7 +73,7 @@ impl StagedKeys {
         Ok(KeyBefore::new(summary, siblings, Vec::new()))
     }
 
-    /// Returns a key as it is before an entry of a peer's op.
+    /// Returns a key's state before a peer's op changes it. `entry` is the op's change to that key.
     pub(super) fn before_entry(
         &self,
         entry: &Entry,

@@ -177,8 +177,8 @@ impl Replica {
         self.deferred.has_tasks() && !self.keeps_too_much()
     }
 
-    /// Whether the staged ops hold too many bytes of [concurrent values](super::apply) in memory. An op rewrites a whole record, so
-    /// it also holds the values in that record that it does not replace. If they are too large, the ops of peers wait for the next
+    /// Whether the staged ops hold too many bytes of [concurrent values](super::apply) in memory. Staging an op rewrites a whole
+    /// record, so the values that the op does not replace stay in memory, too. Beyond the limit, the ops of peers wait for the next
     /// commit.
     fn keeps_too_much(&self) -> bool {
         self.log.kept_bytes() > self.options.max_kept_bytes

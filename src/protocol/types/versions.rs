@@ -1,5 +1,5 @@
-//! The protocol version that a record, an entry or a change needs. That version determines their encoding, the format of the data
-//! directory, and whether a write must wait until a peer is upgraded.
+//! The protocol version that a record, an `Entry` (an op's change to one key) or a client's requested change needs. That version
+//! determines their encoding, the format of the data directory, and whether a write must wait until a peer is upgraded.
 
 use super::record::{
     ByteString, CollectionType, DataType, Entry, Expiry, LegacyValue, Meta, Number, Sibling, Siblings, Ttl, Value,
@@ -27,8 +27,8 @@ pub enum MinProtocol {
 }
 
 impl Change {
-    /// Returns the oldest protocol version that can represent the change. The entry that is made from the change may still use a
-    /// newer stored form, if all peers can read that form.
+    /// Returns the oldest protocol version that can represent the change. The op that is made from the change may still use a newer
+    /// stored form, if all peers can read that form.
     pub(crate) fn min_protocol(&self) -> MinProtocol {
         match self {
             Self::Set(value, ExpiryChange::Set(Ttl::Unlimited)) => of_value(value),

@@ -79,7 +79,8 @@ impl CommandIndex {
         Self(std::array::from_fn(of_slot))
     }
 
-    /// Returns the slot of a name's first letter. Both cases of a letter have the same slot, because they differ by 32.
+    /// Returns the array index for a name's first letter. Both cases of a letter have the same index, because their codes differ by
+    /// 32.
     fn slot(name: &[u8]) -> usize {
         name.first().map_or(0, |letter| usize::from(letter % 32))
     }

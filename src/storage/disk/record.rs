@@ -26,11 +26,14 @@ pub(crate) enum RecordKey<'a> {
     Ancestry(Origin),
     /// Names the commit whose state the tables hold.
     Checkpoint,
-    /// Holds the usage of all [value files](super::values::value_files).
+    /// Holds, for each [value file](super::values::value_files) (a log segment with large values), how many of its bytes records
+    /// still point to.
     FileUsage,
-    /// Marks that the [migration](super::migration::elements) of the elements has begun. The record's value is empty.
+    /// Marks that the [migration](super::migration::elements) of the element records from format 8 to the current layout has begun.
+    /// The record's value is empty.
     Layout,
-    /// Holds the position of the checkpoint with which the block counts were saved.
+    /// Holds the log position at which the block counts were saved. If it differs from the checkpoint's position, the counts are out
+    /// of date.
     CountsPosition,
     /// Holds the [block counts](super::elements::counts) of a collection. The bytes are the prefix that the engine keys of its
     /// elements share.
@@ -48,7 +51,7 @@ pub(crate) enum RecordKey<'a> {
     Value(Dot, &'a str),
 }
 
-/// The first key after all clients' keys: UTF-8 never has this byte, or a higher one.
+/// An engine key that sorts after all clients' keys. Those are UTF-8, which never has the byte 0xfd or a higher one.
 const AFTER_CLIENTS: &[u8] = &[0xfd];
 /// Terminates the client's key within the engine key of an element. UTF-8 never has this byte.
 const END_OF_KEY: u8 = 0xff;

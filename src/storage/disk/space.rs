@@ -10,7 +10,7 @@ use super::elements::gc::GcPassRound;
 use crate::StorageError;
 
 impl DiskStorage {
-    /// Whether a [trim](crate::Storage::trim) would free space even if no section of the log can be dropped.
+    /// Whether a [trim](crate::Storage::trim) would free space by collecting garbage, even if it can drop no part of the log.
     pub fn has_garbage(&self) -> bool {
         let published = self.shared.published.load();
         let engine = published.engine();

@@ -247,7 +247,7 @@ impl<'a> KeyEntries<'a> {
     }
 }
 
-/// Iterates over the types of the collections that an entry writes to, or deletes elements from.
+/// Iterates over the types of the collections that `entry`, an op's change to one key, writes to or deletes elements from.
 fn changed_collections(entry: &Entry) -> impl Iterator<Item = CollectionType> {
     let is_changed = |kind: &CollectionType| {
         entry.collection_type() == Some(*kind)

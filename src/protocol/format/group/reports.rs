@@ -165,7 +165,8 @@ pub struct SideReport {
     /// The offer to become this side's writer that the reporting node supports. It may be the reporting node's own offer.
     #[n(1)]
     pub supported: Option<WriterClaim>,
-    /// Whether the chosen writer may already have run ordered writes, which `needed` does not include yet.
+    /// Whether the node that this side of the partition has chosen to run its ordered writes may already have run some. `needed`
+    /// does not include those writes yet.
     #[n(2)]
     pub has_written: bool,
 }
@@ -175,7 +176,8 @@ pub struct SideReport {
 pub struct WriterClaim {
     #[n(0)]
     pub voter: VoterId,
-    /// A new number for each offer, so that a peer's support for an earlier offer does not count for this one.
+    /// The node gives each of its offers to run the writes a new number, so that a peer's support for an earlier offer does not
+    /// count for this one.
     #[n(1)]
     pub number: u64,
 }

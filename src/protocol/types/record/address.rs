@@ -102,7 +102,8 @@ impl Name {
         self.0[0].is_multiple_of(2).then(|| self.kind())
     }
 
-    /// Whether this is the address of a [note](super::stream) of a stream. Clients don't see a note as an element.
+    /// Whether this is the address of a [note](super::stream), a record with a stream's metadata. Clients don't see a note as an
+    /// element.
     pub fn is_note(&self) -> bool {
         self.0[0] == tag(CollectionType::Stream) && self.0.get(1) != Some(&0)
     }
@@ -205,7 +206,7 @@ impl NameRange {
         (range, start.len().max(end.map_or(0, <[u8]>::len)) <= short)
     }
 
-    /// Returns the range for a read that begins at this end.
+    /// Returns the same range, to be read from `end`: forwards from its first element, or backwards from its last.
     pub fn read_from(self, end: End) -> Self {
         Self { is_reverse: end == End::Last, ..self }
     }

@@ -14,7 +14,7 @@ pub struct Item {
     pub expiry: ExpiryChange,
 }
 
-/// The type and the expiry of an item. Finding them does not load a long string.
+/// The type and the expiry of a key's value. Finding them does not load a long string.
 #[derive(Clone, Copy)]
 pub struct Outline {
     pub data_type: DataType,
@@ -78,7 +78,8 @@ pub(super) enum Edit {
         is_continued: bool,
         has_changed: bool,
     },
-    /// A write of a string that was computed from the stored one. If several commands did that, the cause names the last one.
+    /// A write of a string that was computed from the stored one. The `KeyCause` names the command; if there were several, the last
+    /// one.
     Update(Option<KeyCause>),
     /// Any other write of a string, or a delete.
     Write,

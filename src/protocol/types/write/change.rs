@@ -24,8 +24,8 @@ pub enum Change {
     /// Changes the elements of a collection. The expiry is `None` if no element is left. The change refers to the records that its
     /// transaction has read, so it is invalid once another write has changed them.
     Elements(Box<ElementChanges>, Option<ExpiryChange>),
-    /// Reaps the [garbage](Siblings::garbage) that is due at the node's reap horizon, among the key's siblings and among these
-    /// elements. Only the node itself requests this change.
+    /// Reaps the [expired data](Siblings::garbage) among the key's siblings and among these elements, up to the time until which the
+    /// node may reap (its reap horizon). Only the node itself requests this change.
     ReapExpired(Vec<Name>),
     /// Like `ReapExpired`, for the tombstones that [no node needs any more](crate::types::StableOps).
     ReapSpent(Vec<Name>),
@@ -61,7 +61,7 @@ pub enum ExpiryChange {
 impl ExpiryChange {
     pub const UNLIMITED: Self = Self::Keep(Expiry::UNSET);
 
-    /// Returns the new time to live, unless the value keeps an expiry.
+    /// Returns the new time to live; `None` if the written value keeps the expiry of an earlier value.
     pub(crate) fn ttl(self) -> Option<Ttl> {
         if let Self::Set(ttl) = self { Some(ttl) } else { None }
     }
@@ -164,7 +164,7 @@ pub struct Add {
 }
 
 impl Add {
-    /// Returns an add that fails if the key has a live value of another type.
+    /// Returns an increment that fails if the key has a live value of another type.
     pub fn new(amount: i64, ttl: Option<Ttl>) -> Self {
         Self { amount: amount.into(), ttl, replaces_others: false }
     }
@@ -179,8 +179,8 @@ pub struct Restart {
 }
 
 impl Restart {
-    /// Returns the change that writes `old` and then adds `amount` to it. `old` must be `None`, or a number that is a valid base
-    /// for the precision of `amount`.
+    /// Returns the change that writes `old` and then adds `amount` to it. `old` must be `None`, or the text of a number to which an
+    /// increment like `amount` (integer or float) can be added.
     pub(crate) fn on(old: Option<&[u8]>, amount: Number) -> Self {
         Self { base: old.and_then(|old| amount.precision().parse_base(old)), amount }
     }
@@ -222,9 +222,11 @@ impl ElementChanges {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct ListTrim {
-    /// The range of addresses that the trim keeps. It deletes all stored elements outside of this range, which may be empty.
+    /// The range of addresses that a command such as `LTRIM` keeps, which may be empty. The command deletes all stored elements
+    /// outside of it.
     pub(crate) spared: RangeInclusive<Name>,
-    /// A lower bound for the number of stored elements in `spared`: hidden elements may not be counted.
+    /// A lower bound for the number of stored elements in `spared`. It may omit the elements that are left from before the
+    /// collection last expired.
     pub(crate) count: u64,
 }
 
@@ -247,16 +249,16 @@ pub(crate) enum ElementEdit {
     Write,
     Add(Number),
     Restart(Restart),
-    /// Like `Add`, for a score.
+    /// An increment of the score of a sorted set's member.
     AddScore(ScoreChange),
-    /// Like `Restart`, for a score.
+    /// A write or a delete of a sorted set's member, followed by increments of its score in the same op.
     RestartScore {
         base: Option<Score>,
         change: ScoreChange,
     },
 }
 
-/// Why a change can't become an entry.
+/// Why a requested change can't become a part of an op.
 pub(crate) enum ChangeError {
     /// The increment found a live value of another type under this key.
     NotACounter(Key),

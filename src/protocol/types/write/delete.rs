@@ -1,4 +1,4 @@
-//! Deletes whole collections. The entry lists the elements of a small collection by name, and has a [`BulkDelete`] for a large one.
+//! Deletes whole collections. The op lists the elements of a small collection by name, and has a [`BulkDelete`] for a large one.
 
 use std::collections::BTreeSet;
 
@@ -7,15 +7,16 @@ use super::change::{ElementChanges, ListTrim};
 use crate::types::record::{BulkDelete, CollectionType, ElementEntry, Name, NameRange, ResetNeed, Unreadable};
 use crate::types::view::Collection;
 
-/// To delete a record by name, the node must read its values. For the budget, this many read bytes count as one byte of the op.
+/// To delete a record by name, the node must read its values. This many bytes of such reads use as much of a `NamingBudget` as one
+/// byte of the op.
 pub const READ_BYTES_PER_BYTE: usize = 8;
 
-/// The maximum number of elements of one collection that an entry deletes by name. Listing more would delay other writes for longer
-/// than a bulk delete does. An entry that replaces the collection may list as many elements as it writes.
+/// The maximum number of elements of one collection that an op deletes by name. Listing more would delay other writes for longer
+/// than a bulk delete does. An op that replaces the collection may list as many elements as it writes.
 const MAX_NAMED_ELEMENTS: usize = 1_024;
-/// Once a key has this many delete masks, `MAX_NAMED_ELEMENTS` no longer applies, and only the budget limits deletes by name. Each
-/// bulk delete adds a mask, and each mask slows the store's GC passes over the key. Without this rule, the GC passes would never
-/// catch up with a client that fills and deletes the key in a loop.
+/// Once a key has this many delete masks, `MAX_NAMED_ELEMENTS` no longer applies, and only the op's `DeleteBudgets` limit deletes by
+/// name. Each bulk delete adds a mask, and each mask slows the store's GC passes over the key. Without this rule, the GC passes
+/// would never catch up with a client that fills and deletes the key in a loop.
 const MANY_MASKS: usize = 8;
 
 #[derive(Clone, Copy, Debug)]
@@ -44,8 +45,8 @@ pub struct DeleteBudgets {
     /// The budget for collections whose elements are all listed. Collections beyond it get a bulk delete; clients see no
     /// difference.
     pub small: NamingBudget,
-    /// The budget for the elements that a bulk delete lists because they need resets. An element beyond this budget gets no reset,
-    /// so a concurrent increment can bring back the earlier increments of its origin.
+    /// The budget for the incremented elements that a bulk delete must list by name, to give them resets. An element beyond this
+    /// budget gets no reset, so a concurrent increment can bring back the earlier increments of its origin.
     pub resets: NamingBudget,
 }
 
@@ -59,8 +60,8 @@ impl Default for DeleteBudgets {
 }
 
 /// Deletes the key's elements that the client has seen, of all collection types, except those that `changes` itself writes or
-/// removes. If `changes` edits the stored collection instead of replacing it, that collection loses only the elements that a trim
-/// cuts off.
+/// removes. If `changes` edits the stored collection instead of replacing it, this deletes from that collection only what a command
+/// such as `LTRIM` has cut off.
 pub(super) fn remove_collections(
     entry: &mut EntryBuilder<'_>,
     changes: Option<&ElementChanges>,
@@ -108,7 +109,7 @@ enum Remover {
 struct CollectionDelete {
     kind: CollectionType,
     remover: Remover,
-    /// The stored elements that the entry already lists by name.
+    /// The stored elements that the op already lists by name.
     named: BTreeSet<Name>,
     /// The most elements to delete by name, not counting those in `named`. A larger collection gets a bulk delete, unless its key
     /// already has [`MANY_MASKS`] delete masks.
@@ -122,7 +123,7 @@ impl CollectionDelete {
         Self { kind, remover, named, max_rest }
     }
 
-    /// Returns the number of stored elements that the entry does not list by name yet.
+    /// Returns the number of stored elements that the op does not list by name yet.
     fn rest(&self, entry: &EntryBuilder<'_>) -> u64 {
         entry.siblings.element_counts.values(self.kind).saturating_sub(self.named.len() as u64)
     }
@@ -133,7 +134,8 @@ impl CollectionDelete {
         if is_small && self.name_all(entry)? { Ok(()) } else { self.write_in_bulk(entry) }
     }
 
-    /// Removes the remaining elements by name. Returns whether the budget was enough for all of them.
+    /// Deletes by name the elements that the op does not list yet. Returns whether the op's budget for such deletes was enough for
+    /// all of them.
     fn name_all(&mut self, entry: &mut EntryBuilder<'_>) -> Result<bool, Unreadable> {
         for record in entry.records.elements(&entry.key, &NameRange::of(self.kind)) {
             let (name, record) = record?;
@@ -164,8 +166,9 @@ impl CollectionDelete {
         Ok(())
     }
 
-    /// Deletes by name each element whose record [needs](ResetNeed::applies_to) a tombstone with resets for the reason `need`.
-    /// Returns whether the budget was enough for all of these elements.
+    /// Deletes by name each incremented element whose tombstone must hold resets. `need` [selects](ResetNeed::applies_to) the
+    /// elements: those with existing resets to carry over, or those that need new ones. Returns whether the op's budget for resets
+    /// was enough for all of these elements.
     fn name_with(&mut self, need: ResetNeed, entry: &mut EntryBuilder<'_>) -> Result<bool, Unreadable> {
         if !self.kind.has_increments() {
             return Ok(true);

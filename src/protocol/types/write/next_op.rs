@@ -9,7 +9,7 @@ use crate::causality::{Dot, Hlc, Origin, WallMs};
 use crate::types::record::{CounterShard, Entry, Expiry, Key, Reset, Sibling, Siblings, Ttl, Value};
 use crate::types::view::precision_of;
 
-/// The siblings that an entry replaces, and the resets that its own sibling must have.
+/// The siblings that a write replaces in one record, and the resets that the write's new sibling must hold.
 #[derive(Default)]
 pub(crate) struct Replacement {
     pub(crate) dots: Vec<Dot>,
@@ -23,7 +23,7 @@ pub(crate) struct NextOp {
     /// The counter of the op's dot.
     pub(crate) counter: u64,
     pub(crate) hlc: Hlc,
-    /// Cluster time.
+    /// The current time, by the clock that the cluster's members agree on (cluster time).
     pub(crate) now: WallMs,
     /// The op drops the resets whose retention time (one week) ended before this time. It lags behind `now` while this node may
     /// still lack increments from peers, because such an increment may need an old reset.
@@ -31,14 +31,15 @@ pub(crate) struct NextOp {
 }
 
 impl NextOp {
-    /// Returns an expiry that wins against `replaced`, even if the writer of `replaced` had a clock that was ahead.
+    /// Returns a new expiry that takes precedence over `replaced` when the two are merged, even if the writer of `replaced` had a
+    /// clock that was ahead.
     pub(crate) fn expiry(self, ttl: Ttl, replaced: Expiry) -> Expiry {
         let stamp = self.hlc.max(Hlc(replaced.stamp.0.saturating_add(1)));
         Expiry::new(stamp, self.now, ttl)
     }
 
     /// Returns the expiry for a write that replaces the key's whole value. The old expiry goes away with the old value, so the new
-    /// one need not win against it.
+    /// one needs no later timestamp than the old one.
     pub(crate) fn expiry_of(self, expiry: ExpiryChange) -> Expiry {
         match expiry {
             ExpiryChange::Set(Ttl::Unlimited) => Expiry::UNSET,
@@ -57,17 +58,18 @@ impl NextOp {
         Entry { expiry: self.expiry_of(expiry), ..Entry::new(key, Some(value), Vec::new()) }
     }
 
-    /// Returns the record, unpacked if this origin's counter shard may be among the packed ones. An origin has at most one shard in
-    /// a record.
+    /// Returns the record, with its packed counter shards unpacked if the shard of this op's origin may be among them. An origin has
+    /// at most one counter shard in a record.
     pub(super) fn with_own_shard(self, record: &Siblings) -> Cow<'_, Siblings> {
         let is_loose = record.iter().any(|sibling| self.is_own_shard(sibling) && sibling.packed_shards().is_none());
         if is_loose { Cow::Borrowed(record) } else { record.unpacked() }
     }
 
-    /// Returns the counter shard to which this origin adds: its own among the shown siblings, or else a new one.
+    /// Returns the counter shard to which this op adds: that of the op's origin among the siblings that readers see (`shown`), or
+    /// else a new one.
     ///
-    /// If any shown shard is decimal, the result is decimal, too. The reason: readers add increments to a string such as `10.5`
-    /// only while some shard is decimal, and a concurrent delete may remove the other shards.
+    /// If any of those shards is decimal (has float increments), the result is decimal, too. The reason: readers add increments to a
+    /// string such as `10.5` only while some shard is decimal, and a concurrent delete may remove the other shards.
     pub(crate) fn own_shard<'a>(self, shown: impl Iterator<Item = &'a Sibling> + Clone) -> CounterShard {
         let own = shown.clone().filter(|sibling| self.is_own(sibling.dot)).find_map(|own| own.value.shard());
         own.cloned().unwrap_or(CounterShard::empty(self.counter)).widened(precision_of(shown))
@@ -99,9 +101,9 @@ impl NextOp {
         self.replace_undoing(record, is_garbage, |_| false)
     }
 
-    /// Returns the replacement for the siblings that `is_replaced` accepts. For each counter shard among them that `is_undone` also
-    /// accepts, it adds a reset, which cancels the shard's increments so far. It also carries over the resets of the replaced
-    /// siblings, and keeps only the newest reset for each origin.
+    /// Returns the dots and the resets with which a write replaces the siblings that `is_replaced` accepts. Each counter shard among
+    /// them that `is_undone` also accepts gets a reset, which cancels the shard's increments so far. The result also carries over
+    /// the resets of the replaced siblings, and keeps only the newest reset for each origin.
     ///
     /// If several shards are packed into one sibling, each predicate must give the same answer for all of them.
     pub(super) fn replace_undoing(

@@ -40,7 +40,7 @@ struct StreamRead<'a> {
 }
 
 impl<'a> StreamRead<'a> {
-    /// Takes all arguments but the ids.
+    /// Parses all arguments of the command except the stream ids at its end.
     fn take(call: &mut Call<'a, '_>, is_for_group: bool) -> Result<Self> {
         let mut read = Self { blocked: call.session.take_blocked(), ..Self::default() };
         loop {
@@ -137,7 +137,7 @@ pub(in crate::commands) fn xread(call: &mut Call) -> Result<Reply> {
     Ok(found.into_reply(call.session.resp))
 }
 
-/// Takes the id after which `XREAD` reads a key.
+/// Parses the next argument: the id after which `XREAD` reads the stream at `key`.
 fn take_last_id(call: &mut Call, key: &str) -> Result<StreamId> {
     exists(call, key)?;
     match call.bytes()? {
@@ -175,7 +175,8 @@ pub(in crate::commands) fn xreadgroup(call: &mut Call) -> Result<Reply> {
         }
     }
     if !found.streams.is_empty() {
-        // Leave the queue now, so that the next waiter need not wait until this delivery is durable.
+        // Leave the queues of clients that are blocked on these keys now, so that the next client need not wait until this delivery
+        // is durable.
         waiter.inspect(|waiter| waiter.leave());
     } else if may_have_more {
         call.session.unfinished = Some(UnfinishedCommand::GroupChange(0));
@@ -206,7 +207,7 @@ impl StreamRead<'_> {
         }
     }
 
-    /// Delivers as many new entries as fit one op. Returns whether the group may have more.
+    /// Delivers as many new stream entries to the consumer as fit into one op. Returns whether the consumer group may have more.
     fn deliver(&self, call: &mut Call, at: GroupName, to: &mut ElementList) -> Result<bool> {
         let share = |all: usize| all.div_ceil(self.keys.len());
         let records = share(records_per_op(call));

@@ -42,12 +42,13 @@ impl ReadVersion {
         self.limit.as_ref().is_some_and(|limit| limit.is_exceeded())
     }
 
-    /// Fails if the read limit has fewer than `file_bytes` left.
+    /// Fails if this reader has a limit on the bytes that it reads from files, and fewer than `file_bytes` of them are left.
     pub(crate) fn check_limit(&self, file_bytes: usize) -> Result<(), StorageError> {
         self.limit.as_ref().map_or(Ok(()), |limit| limit.check(file_bytes))
     }
 
-    /// Charges bytes that are read from a file to the read limit. Fails if they exceed the limit.
+    /// Counts `file_bytes` towards this reader's limit on the bytes that it reads from files, if it has one. Fails if they exceed
+    /// the limit.
     pub(crate) fn count_read(&self, file_bytes: usize) -> Result<(), StorageError> {
         self.limit.as_ref().map_or(Ok(()), |limit| limit.take(file_bytes))
     }
@@ -110,12 +111,12 @@ impl ReadVersions {
     }
 
     /// Returns the watermark for compactions: the engine may drop the records that were replaced before this sequence number. All
-    /// current and future read versions are newer.
+    /// current and future readers see a newer state of the engine.
     pub(crate) fn oldest_needed(&self) -> SeqNo {
         self.oldest_read().saturating_sub(1)
     }
 
-    /// Returns the sequence number of the oldest read version. No future one is older.
+    /// Returns the sequence number of the oldest state of the engine that a reader still uses. No future reader gets an older state.
     pub(crate) fn oldest_read(&self) -> SeqNo {
         self.pins.lowest(|| self.next.get())
     }

@@ -71,8 +71,8 @@ pub(super) fn class(name: &Name, written: WallMs) -> Option<RecordClass> {
 }
 
 impl ConsumerGroup {
-    /// Whether the group was created by release 0.4.0, which does not store the [random number](Self::creation) that tells a group
-    /// from others of the same name.
+    /// Whether the consumer group was created by release 0.4.0. That release does not store the [random number](Self::creation) that
+    /// distinguishes consumer groups of the same name.
     pub(crate) fn predates_creations(&self) -> bool {
         self.creation() == 0
     }

@@ -31,8 +31,8 @@ impl Clearing {
         sibling.meta().written <= self.through && !matches!(sibling.value, Value::Legacy(_))
     }
 
-    /// Whether a sibling in the record `name` is reaped with this clearing: it is the clearing itself, or a value that the clearing
-    /// hides.
+    /// Whether a sibling in the record `name` is reaped together with this clearing (release 0.3.0's delete of a large collection).
+    /// That is so if the sibling is the clearing itself, or a value that the clearing hides.
     pub(crate) fn takes_element(self, name: &Name, sibling: &Sibling) -> bool {
         match name.element_type() {
             _ if name.kind() != self.kind => false,
@@ -41,9 +41,9 @@ impl Clearing {
         }
     }
 
-    /// Whether a sibling of the key is a [head](crate::types::Value::Head) that this clearing hides, and that may be reaped now.
-    /// Such heads are reaped together with the clearing. So `element_counts`, the counts after the reaping op, must no longer
-    /// include the clearing.
+    /// Whether a sibling of the key is a [head](crate::types::Value::Head) (it represents the collection) that this clearing hides,
+    /// and that may be reaped now. The op that reaps the clearing also reaps such heads. So `element_counts`, the counts after that
+    /// op, must no longer include the clearing.
     pub(crate) fn takes_head(self, sibling: &Sibling, element_counts: &ElementCounts) -> bool {
         let has_gone = Self::latest(element_counts, self.kind).is_none_or(|latest| latest.through < self.through);
         sibling.value.collection_type() == Some(self.kind) && self.hides(sibling) && has_gone

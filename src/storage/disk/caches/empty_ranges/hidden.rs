@@ -33,8 +33,8 @@ struct HiddenRun {
 }
 
 impl HiddenRun {
-    /// Whether this run of hidden records is long, or extends a run that is already cached. An unchanged run is not cached again,
-    /// because the new entry would not be valid for older snapshots.
+    /// Whether to cache this run of hidden records: it is long, or extends a run that is already cached. An unchanged run is not
+    /// cached again, because older snapshots could not use the new cache entry.
     fn is_worth_recording(&self) -> bool {
         self.records >= MIN_RUN || (self.skips > 0 && self.skips + self.records > 1)
     }
