@@ -63,7 +63,7 @@ impl<'a> Glob<'a> {
     }
 }
 
-/// If the pattern begins with a plain byte, skips the text before that byte.
+/// If the pattern begins with a literal byte, skips the text before the first occurrence of that byte.
 fn skip_to_start<'t>(pattern: &[u8], text: &'t [u8]) -> &'t [u8] {
     match pattern.first() {
         None | Some(b'*' | b'?' | b'[' | b'\\') => text,

@@ -66,8 +66,9 @@ pub trait Storage: KeyStates + Send + Sync + 'static {
     fn snapshot(&self) -> Result<Arc<dyn Snapshot>, StorageError>;
 
     /// Drops the [sections](LogSection) of the log that end at or before `through`, except those that a [pin](DiskStorage::pin_log)
-    /// or a state transfer still needs. Also drops some [garbage](DiskStorage::has_garbage). Call only between commits. Returns the
-    /// *log start vector*: the version vector of the ops that the state includes but the log no longer has.
+    /// or a state transfer still needs. Also frees some [other space](DiskStorage::has_garbage) that is no longer needed. Call only
+    /// between commits. Returns the *log start vector*: the version vector of the ops that the stored keys reflect but the log no
+    /// longer has.
     fn trim(&self, through: u64) -> Result<VersionVector, StorageError>;
 
     /// Returns the damage found so far. The call is very cheap.
@@ -81,13 +82,13 @@ pub trait Storage: KeyStates + Send + Sync + 'static {
     fn disk_space(&self) -> Result<DiskSpace, StorageError>;
 }
 
-/// The data of this node into which a peer's state is merged.
+/// Which of this node's data a state transfer keeps, and merges with the peer's keys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MergeBase {
-    /// The whole state.
+    /// All of this node's keys.
     State,
-    /// Only the ops in the log, because some keys can't be read. The peer's state must include all ops that the log no longer has;
-    /// otherwise that state is [unfit](StorageError::Unfit).
+    /// Only the ops in this node's log, because some of its stored keys can't be read. The peer's state must include all ops that
+    /// the log no longer has; otherwise that state is [unfit](StorageError::Unfit).
     Log,
 }
 
@@ -126,11 +127,11 @@ impl fmt::Display for LogId {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct LogSize {
     pub ops: u64,
-    /// The encoded bytes of the ops.
+    /// The total size of the encoded ops.
     pub bytes: u64,
 }
 
-/// The whole state as of one commit, with its version vector.
+/// All of the node's keys as of one commit, with its version vector.
 pub trait Snapshot: Send + Sync {
     /// The version vector of all ops that the state includes.
     fn vector(&self) -> &VersionVector;
@@ -191,7 +192,7 @@ pub type StoredKeys<'a> = Box<dyn Iterator<Item = Result<(Key, Siblings), Storag
 
 pub type KeyFilter<'a> = Box<dyn Fn(&str) -> bool + 'a>;
 
-/// Consecutive records of a state.
+/// Consecutive records of a snapshot.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct KeyChunk {
     /// Each key is followed by its elements. The siblings are `format::siblings` bytes.
@@ -200,11 +201,11 @@ pub struct KeyChunk {
     pub is_last: bool,
 }
 
-/// The limits of one batch. A batch with a single op may exceed `bytes`.
+/// The limits for the ops or records that one read returns. A single op may exceed `bytes`.
 #[derive(Clone, Copy, Debug)]
 pub struct BatchLimit {
     pub ops: usize,
-    /// The encoded bytes of the ops.
+    /// The total size of the encoded ops.
     pub bytes: usize,
 }
 

@@ -30,8 +30,8 @@ impl NamedShard {
         const EXPECTED: &str = "expected NAME=HOST,HOST..., such as one=one.a.example.com,one.b.example.com";
         let (name, hosts) = trim_pasted(text).split_once('=').ok_or(EXPECTED)?;
         let name = name.trim();
-        // The shard's name becomes the name of a directory. All files in the parent directory have a dot in their names, so a name
-        // without dots can't collide with them.
+        // The shard's name becomes the name of a directory. All files in the parent directory have a `.` in their names, so a name
+        // without one can't collide with them.
         let is_plain = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_-".contains(&byte));
         if !is_plain || !(1..=MAX_NAME_BYTES).contains(&name.len()) {
             return Err(format!("a shard's name has 1 to {MAX_NAME_BYTES} letters, digits, '_' or '-'"));

@@ -16,7 +16,7 @@ use crate::output::{self, counted, escaped_bytes};
 const IDS_AND_LOCKS: &str = "check ids, locks and queues: a counter may be below the ids that clients have taken, \
     a restored lock may have no holder, and a restored job may run again";
 
-/// The outcome of the undo for one key. Each key of the mistake has exactly one outcome.
+/// The outcome of the undo for one key. Each key that the mistaken delete has removed gets exactly one outcome.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum KeyOutcome {
     Returned,
@@ -34,9 +34,11 @@ pub(super) struct UndoReport {
     pub(super) is_dry_run: bool,
     /// The keys that the node has rejected, with its reason.
     pub(super) refused: BTreeMap<Key, String>,
-    /// The counters that a client has written since the mistake, and that are now below their old values. Each has `[new, old]`.
+    /// The counters that a client has written since the delete that is being undone, and that are now below their old values. Each
+    /// has `[new, old]`.
     pub(super) low_counters: BTreeMap<Key, [i128; 2]>,
-    /// The other flushes that have deleted the same values as the mistake, each named by the dot of its first op.
+    /// The other database flushes that have deleted the same values as the delete that is being undone. Each is named by the dot of
+    /// its first op.
     pub(super) rivals: BTreeSet<Dot>,
 }
 

@@ -1,5 +1,5 @@
-//! What a member does when a configured peer reports that it belongs to a *rival*: a second group that is not
-//! [doomed](super::forming), that is, a group that can still get a quorum.
+//! What a member does when a configured peer reports that it belongs to a *rival*: a second group that can still get a quorum. (A
+//! group that can't is [doomed](super::forming).)
 //!
 //! That happens when most voters were lost, the others formed a new group, and the lost hosts return:
 //!

@@ -321,8 +321,8 @@ fn unreachable(view: &View) -> Vec<bool> {
     view.links.iter().map(|link| link.unreachable_since.is_some()).collect()
 }
 
-/// Returns whether two views agree in the fields whose change triggers an event. Ages, times of contact and usage numbers, for
-/// example, are not compared.
+/// Returns whether two descriptions of the cluster's nodes agree in the fields whose change triggers an event. Ages, times of
+/// contact and usage numbers, for example, are not compared.
 fn same(left: &[ClusterNodeView], right: &[ClusterNodeView]) -> bool {
     let same_link = |(left, right): (&LinkReportView, &LinkReportView)| {
         let ours = &left.way;

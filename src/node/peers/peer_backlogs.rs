@@ -21,7 +21,7 @@ const PROGRESS_TIMEOUT: Duration = Duration::from_secs(20);
 pub(crate) struct PeerBacklogs(Vec<Option<PeerBacklog>>);
 
 struct PeerBacklog {
-    /// The first op of each origin that the peer lacked at the last check.
+    /// For each origin, the oldest of the ops that the peer lacked at the last check.
     awaited: Vec<Dot>,
     advanced: Instant,
 }

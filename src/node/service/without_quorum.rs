@@ -34,7 +34,7 @@ const RECOVERY_LIMIT: BatchLimit = BatchLimit { ops: 4_096, bytes: 8 << 20 };
 
 #[derive(Default)]
 pub(crate) struct WithoutQuorumTracker {
-    /// `None` if the node has not written without a quorum since its start.
+    /// Statistics of the writes without a quorum; `None` if the node has made none since its start.
     pub(crate) counts: Option<WritesWithoutQuorum>,
     /// The last write without a quorum to each key, by the key's hash.
     keys: HashMap<u64, Dot>,
@@ -45,8 +45,8 @@ pub(crate) struct WithoutQuorumTracker {
     /// The number of writes without a quorum that have not *merged* yet. The writes merge when an op of the Raft group depends on
     /// all of them.
     unmerged: u64,
-    /// An origin that is known to have all of this node's writes without a quorum, because one of its ops depends on them. Its
-    /// later ops can't be concurrent with these writes, so [`Self::compare`] skips them.
+    /// An origin with an op that is known to depend on all of this node's writes without a quorum. Its later ops can't be
+    /// concurrent with these writes, so [`Self::compare`] skips them.
     informed: Option<Origin>,
 }
 
@@ -78,8 +78,8 @@ impl WithoutQuorumTracker {
         tracker.all = tracker.forgotten.clone();
         ops.iter().for_each(|op| tracker.remember(op));
         if !ops.is_empty() {
-            // Compares the group's last ops only to learn whether the group already depends on the recovered writes. The result is
-            // ignored, because the previous process has already reported the keys that both sides wrote.
+            // Call `compare` with the group's last ops, so that the tracker notices if the group already depends on the recovered
+            // writes. Ignore the keys that it returns: the previous process has already reported the keys that both sides wrote.
             for op in view.vector.entries_of(NodeId::GROUP).flat_map(|last| last_ops(last, 1, view, disk)) {
                 tracker.compare(&op, &view.ancestry);
             }

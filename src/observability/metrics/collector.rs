@@ -114,7 +114,7 @@ impl NodeCollector {
         scrape.gauge("causeway_backup_age_seconds", "Age of the continuous backup; infinite if unknown.", &[], age);
     }
 
-    /// Without ordered databases, all values are 0.
+    /// Adds the metrics of the Raft group. Without ordered databases, they are all 0.
     fn add_group(&self, scrape: &mut Scrape) {
         let status = self.node.ordering().status();
         let present = status.as_ref().map(|status| status.group_state);
@@ -192,7 +192,7 @@ impl NodeCollector {
         gauge("causeway_horizon_lag_seconds", "Time since this node had all ops of a majority.", lag);
     }
 
-    /// Without cache databases, all values are 0.
+    /// Adds the metrics of the cache databases. Without such databases, they are all 0.
     fn add_caches(&self, scrape: &mut Scrape) {
         let report = self.node.caches().report().unwrap_or_default();
         let differing = (report.configured & !report.common).count_ones().into();

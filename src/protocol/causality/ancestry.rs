@@ -25,8 +25,8 @@ pub type Parents = Vec<Dot>;
 /// An ancestry may know incarnations that a given vector does not include. They don't affect queries about that vector.
 ///
 /// No incarnation is ever dropped: a client's context, a sibling, a restored copy or a returning peer may name any of them. So each
-/// start with a write costs some bytes forever, and a node has at most [`MAX_INCARNATIONS`]. The cost of a query hardly depends on
-/// their number. Clones share all chunks that neither has changed.
+/// process that writes an op costs some bytes forever, and a node has at most [`MAX_INCARNATIONS`]. The cost of a query hardly
+/// depends on their number. Clones are copy-on-write, and share their unchanged parts.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Ancestry(BTreeMap<NodeId, Arc<Lineage>>);
 
@@ -101,8 +101,8 @@ impl Ancestry {
     /// Returns the counter of the last op of `origin` that `vector` includes; 0 if there is none. The vector may list `origin`
     /// itself, or a later incarnation that depends on it.
     pub fn covered_up_to(&self, vector: &VersionVector, origin: Origin) -> u64 {
-        // If the vector has an entry for `origin`, that entry is the answer. `fold` would have dropped the entry if a later
-        // incarnation in the vector covered as many of its ops.
+        // If the vector lists `origin`, its counter is the answer. No later incarnation in the vector implies more ops of `origin`,
+        // because `fold` would then have removed `origin` from the vector.
         match vector.get(origin) {
             0 => self.implied_up_to(vector, origin),
             counter => counter,

@@ -38,8 +38,8 @@ impl CausalContext {
     /// The result does not include the node's whole vector, because that vector covers siblings that the client never saw, and the
     /// client's next write would replace them unread.
     pub fn after_write(mut self, dot: Dot, ancestry: &Ancestry) -> Self {
-        // Use `join`, because `advance` could leave redundant entries in the vector. It drops the entries of a node's earlier
-        // incarnations only when `dot` is the first op of its incarnation, and a context can skip that op.
+        // Use `join`, because `advance` could leave redundant counters in the vector. `advance` drops the counters of a node's
+        // earlier incarnations only when `dot` is the first op of its incarnation, and a context can skip that op.
         ancestry.join(&mut self.wait, &VersionVector::from_iter([dot]));
         self.seen.add(dot);
         self
@@ -53,9 +53,9 @@ impl SeenOps {
     }
 
     fn add(&mut self, dot: Dot) {
-        // If this op directly follows the vector's entry for its origin, raise that entry. But never create an entry, even for an
-        // origin's first op. An entry also stands for the ops of the node's earlier incarnations that the origin depends on, and
-        // the client may not have seen those. Such an op goes into `dots`.
+        // If this op directly follows the vector's counter for its origin, raise that counter. But never add an origin to the
+        // vector, not even for its first op: put the op into `dots` instead. In a vector, an origin also implies the ops of the
+        // node's earlier incarnations that it depends on, and the client may not have seen those.
         let entry = self.vector.get(dot.origin);
         if entry > 0 && entry + 1 == dot.counter {
             self.vector.raise(dot);

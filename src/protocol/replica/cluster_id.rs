@@ -5,9 +5,9 @@
 //! excludes the third node. The node stores a new id before the replica uses it: after a crash, the node could otherwise make a
 //! second one.
 //!
-//! A backup of release 0.8.0 or older has no id. A node that was restored from one names its first ops instead. A peer that has
-//! data, but none of these ops, rejects that node. So the node adopts an id only from an answer, which shows that the peer has
-//! accepted it.
+//! A backup of release 0.8.0 or older has no id. A node that was restored from one sends the dots of its earliest ops instead. A
+//! peer that has data, but none of these ops, rejects that node. So a restored node adopts an id only from the response to its own
+//! push, which shows that the peer has accepted the node.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -43,7 +43,8 @@ pub struct WithoutClusterId {
     /// The ids of the node itself and of its peers, as far as the node knows them.
     #[n(0)]
     pub members: BTreeSet<NodeId>,
-    /// The [first ops](crate::causality::Ancestry::first_ops) of the node's data, if the node was restored from a backup.
+    /// If the node was restored from a backup: the [earliest ops](crate::causality::Ancestry::first_ops) of its data. A peer that
+    /// has one of them belongs to the same cluster.
     #[n(1)]
     pub restored_ops: BTreeSet<Dot>,
 }

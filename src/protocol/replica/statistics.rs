@@ -51,7 +51,8 @@ impl ReplicaStatistics {
     }
 }
 
-/// Returns the lost updates that an entry of a peer reveals.
+/// Counts the lost updates in a peer's change of one key: the records in which a read-modify-write, such as `APPEND`, has missed a
+/// concurrent value.
 fn lost_updates(entry: &Entry, before: &KeyBefore) -> u64 {
     use KeyCause::{Append, IncrByFloat, SetBit, SetRange};
     if matches!(entry.cause, Some(Append | SetRange | SetBit | IncrByFloat)) && is_string(entry.value.as_ref()) {

@@ -53,7 +53,7 @@ pub(crate) enum Unblocking {
 
 #[derive(Clone)]
 pub(crate) struct ClientActivity {
-    /// The session after the last batch.
+    /// The connection's state, such as its selected database, after the last batch.
     pub(crate) session: SharedSession,
     /// The name of the last command, and when it arrived.
     pub(crate) command: Option<&'static str>,
@@ -155,14 +155,15 @@ impl ClientEntry {
         self.is_killed.load(Ordering::Acquire)
     }
 
-    /// Queues a notice for the connection. If too many are unsent, drops them all and returns `false`.
+    /// Queues a notice for the connection, such as an invalidation or a line of `MONITOR`. If too many are unsent, drops them all
+    /// and returns `false`.
     pub(crate) fn notify(&self, notice: Notice, budget: &Arc<Budget>) -> bool {
         let fits = self.notices.push(notice, budget);
         self.task.wake();
         fits
     }
 
-    /// Lets a kill, a close or a notice wake the connection's task. That task calls this first whenever it is polled.
+    /// Lets `kill`, `close` and `notify` wake the connection's task. That task calls this first whenever it is polled.
     pub(crate) fn register_task(&self, context: &Context<'_>) {
         self.task.register(context.waker());
     }

@@ -29,7 +29,7 @@ const DISCARDED: CommandError = coded("EXECABORT", "Transaction discarded becaus
 
 #[derive(Default)]
 struct OpenTransaction {
-    /// `None` after a command could not be queued.
+    /// The queued commands; `None` after a command could not be queued.
     commands: Option<Vec<Invocation>>,
     /// The bytes that count towards the size limit of a request.
     size: usize,

@@ -31,7 +31,7 @@ const SILENCE: Duration = Duration::from_millis(100);
 pub(super) struct WriteCancellation {
     session: SharedSession,
     began: Instant,
-    /// Set if the first step is a blocking command.
+    /// When the first step times out, if it is a blocking command.
     deadline: Option<Instant>,
     awaits_reply: bool,
 }
@@ -76,8 +76,8 @@ impl WriteCancellation {
         self.awaits_reply && socket.has_ended && socket.input.is_empty()
     }
 
-    /// Keeps reading and writing the socket until the client has given up: it has waited silently for its reply, and then
-    /// half-closed its connection. Is cancel safe.
+    /// Keeps reading and writing the socket until the client has given up: it has sent nothing for a while, as if waiting for its
+    /// reply, and has then half-closed its connection. Is cancel safe.
     pub(super) async fn until_given_up(&mut self, socket: &mut Socket<'_>) {
         if timeout_at(self.began + SILENCE, until_input(socket)).await.is_err() {
             self.awaits_reply = true;

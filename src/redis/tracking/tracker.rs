@@ -51,8 +51,8 @@ impl Tracker {
         self.options.skips_own_writes && self.options.mode != TrackingMode::Broadcast
     }
 
-    /// Sends an invalidation for these key names, or defers it during a batch. Returns the names for which the table must [keep the
-    /// client as a reader](Self::stays_reader).
+    /// Sends an invalidation for these key names, or defers it during a batch. Returns the names for which the tracking table must
+    /// [keep the client as a reader](Self::stays_reader).
     pub(super) fn invalidate(&self, names: Vec<KeyName>, writer: Option<Dot>) -> Vec<KeyName> {
         let mut deferred = self.deferred.lock();
         let Some(deferred) = &mut *deferred else {

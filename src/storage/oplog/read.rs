@@ -52,8 +52,8 @@ impl OpLog {
         self.retained_ops_after(position.max(self.start()), limit)
     }
 
-    /// Like [`ops_after`](Self::ops_after), but also returns the ops that the log still has from before its last state transfer. Such
-    /// a transfer leaves a gap in the positions. A batch ends at a gap, and the next batch continues after it.
+    /// Like [`ops_after`](Self::ops_after), but also returns the ops that the log still has from before its last state transfer.
+    /// Such a transfer leaves a gap in the positions. A call stops at a gap, and the next call continues after it.
     pub(crate) fn retained_ops_after(&self, position: u64, limit: BatchLimit) -> Result<Vec<StoredOp>, StorageError> {
         let mut batch = OpBatch::new(limit);
         let walk = {
@@ -75,7 +75,7 @@ impl OpLog {
             match scan.advance()? {
                 ScanOutcome::Op { position: found, .. } if found <= position => {}
                 ScanOutcome::Op { position, dot, bytes, notes } => {
-                    // The batch ends at a gap in the positions, which a trim during this scan can leave.
+                    // Stop reading at a gap in the positions, which a trim during this scan can leave.
                     let goes_on = batch.items.last().is_none_or(|last| last.position + 1 == position);
                     if !goes_on || !batch.add(bytes.0.len(), stored(position, dot, bytes, notes)) {
                         return Ok(batch.items);
@@ -153,9 +153,9 @@ impl OpLog {
         Ok(())
     }
 
-    /// Handles a scan that did not find the op `missing`. That is an error, unless the log was trimmed during the scan. In that case,
-    /// scans again for the remaining ops if the batch is still empty. Otherwise ends the batch, so that it has no gap, and leaves
-    /// these ops to the caller's next read.
+    /// Handles a scan that did not find the op `missing`. That is an error, unless the log was trimmed during the scan. In that
+    /// case, scans again for the remaining ops if it has collected none so far. Otherwise stops, so that the result has no gap, and
+    /// leaves these ops to the caller's next read.
     fn scan_again(
         &self,
         wanted: BTreeMap<Origin, OpRange>,
@@ -173,8 +173,8 @@ impl OpLog {
     }
 
     /// Returns a walk that begins at the last index entry (anchor) at or before the first wanted op. Returns `None` if the log no
-    /// longer has any wanted op. Also returns `None` if a trim has dropped some wanted ops and `batch` is not empty, because the
-    /// batch would then get a gap.
+    /// longer has any wanted op. Also returns `None` if a trim has dropped some wanted ops and `batch` (the ops read so far) is not
+    /// empty, because the result would then have a gap.
     fn walk_to_first(&self, wanted: &mut BTreeMap<Origin, OpRange>, batch: &OpBatch) -> Option<RecordWalk> {
         let committed = self.committed.read();
         let left = committed.left(wanted);
@@ -210,7 +210,8 @@ impl Committed {
         file.segment.walk(place.offset, file.end)
     }
 
-    /// Plans how to count the bytes of an origin's ops before the op `to`. That op must be in the log, or be the origin's next op.
+    /// Returns what `bytes_before` needs to sum the sizes of the ops that precede the op `to` and have its origin. `to` must be in
+    /// the log, or be the origin's next op.
     fn path_to(&self, to: Dot) -> Result<PathToOp, StorageError> {
         let all = self.index.origins.get(&to.origin).filter(|all| all.last < to.counter).map(|all| all.bytes);
         if let Some(before) = all {
@@ -241,7 +242,7 @@ enum ScanOutcome<'s> {
     End,
 }
 
-/// The bytes of an op. For a large op, also the shared record that contains these bytes.
+/// The bytes of an op. For a large op, also the reference-counted buffer of the log record that contains these bytes.
 struct OpBytes<'s>(&'s [u8], Option<Bytes>);
 
 impl LogScan<'_> {
@@ -299,7 +300,8 @@ fn merge_tail(committed: &Committed, wanted: Vec<OpRange>, batch: &mut OpBatch) 
     }
 }
 
-/// Reads the ops of a segment file that was trimmed from the log, but still exists as a value file.
+/// Reads the ops of a segment file that was trimmed from the log, but still exists as a *value file*, because keys point to large
+/// values in it.
 pub(crate) struct LogFileReader(RecordWalk);
 
 impl LogFileReader {

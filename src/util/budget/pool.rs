@@ -2,7 +2,7 @@
 //!
 //! All [budgets](Budget) together fit into the pool, but a large write needs most of the pool. So a large write first makes a
 //! *large reservation*. The budgets then share the rest, and the write waits briefly until their buffers have shrunk to that size.
-//! With a pool of 512 MiB:
+//! The *weight* of a write is its size, plus a fixed amount for each key and element. With a pool of 512 MiB:
 //!
 //! | a write that weighs | reserves | and the budgets may have |
 //! |---|---|---|
@@ -30,8 +30,8 @@ use super::{Budget, BudgetUser};
 /// bytes, plus a fixed amount for each key and element.
 pub const ORDINARY_BYTES: usize = 16 << 20;
 
-/// Until it is committed, a write needs about this many times its [weight](ORDINARY_BYTES) in memory. That is because it exists in
-/// several forms at once: as changes, as an op, as records, and encoded.
+/// Until it is committed, a write needs about this many times its [weight](ORDINARY_BYTES) (size plus overhead) in memory. That is
+/// because it exists in several forms at once: as changes, as an op, as records, and encoded.
 pub const WRITE_FACTOR: usize = 5;
 
 /// The longest time for which a large reservation waits for free memory. The buffers of a slow client may stay for minutes.
@@ -69,7 +69,7 @@ impl MemoryPool {
         self.size
     }
 
-    /// Returns the [weight](ORDINARY_BYTES) of the largest write that fits into the pool.
+    /// Returns the largest [weight](ORDINARY_BYTES) (size plus overhead) with which a write fits into the pool.
     pub fn largest_write(&self) -> usize {
         self.size / WRITE_FACTOR
     }

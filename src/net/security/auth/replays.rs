@@ -15,8 +15,8 @@ pub(crate) const MAX_SERIES: usize = 4096;
 
 /// Remembers which requests this process has accepted under its current [`Challenge`], the value that each signature must include.
 ///
-/// When there are too many series, the filter forgets all of them and changes its challenge. All requests accepted so far
-/// name the old challenge, so they stay rejected.
+/// Senders number their requests in sequences, called *series*. When there are too many series, the filter forgets all of them and
+/// changes its challenge. All requests accepted so far name the old challenge, so they stay rejected.
 #[derive(Debug)]
 pub(super) struct ReplayFilter {
     challenge: Challenge,

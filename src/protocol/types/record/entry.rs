@@ -47,9 +47,9 @@ pub struct Entry {
 /// values that it holds and that the client's node had not seen. Ops store the discriminants, so they must not change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Invalidation {
-    /// Invalidates the entry's key.
+    /// The nodes delete the concurrent values of the entry's key.
     Key = 0,
-    /// Invalidates all keys in the database of the entry's key.
+    /// The nodes delete the concurrent values of all keys in the database of the entry's key.
     Database = 1,
 }
 
@@ -66,7 +66,7 @@ pub struct BulkDelete {
     pub kind: CollectionType,
     /// The ops that the writer had seen. The op with this delete depends on all of them.
     pub seen: SeenOps,
-    /// The range of a list or a stream that a trim keeps.
+    /// The range of a list or a stream that the delete keeps, as for `LTRIM` or `XTRIM`.
     pub spared: Option<RangeInclusive<Name>>,
     /// Whether the delete removed the whole collection on the writer's node: no element record of this type was left, except the
     /// tombstones that the entry itself writes. Another node can then skip the search for surviving elements if it has no
@@ -85,7 +85,7 @@ pub struct ElementEntry {
 }
 
 /// The kind of command that changed an element, if the change itself does not reveal that. A node uses the cause to name keyspace
-/// notifications, and to detect duplicate deliveries. Applying an entry does not depend on the cause.
+/// notifications, and to detect that two consumers got the same element. Applying an entry does not depend on the cause.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Cause {
     Push(End),

@@ -1,9 +1,10 @@
 //! Lists. The name of an element is its *position*, so a walk by name is a walk through the list.
 //!
-//! A position is a path of [`PathLevel`]s, as in Logoot (Weiss, Urso and Molli, 2009). The position of a push has one level, whose
-//! tick follows cluster time: upwards at the last end, and downwards at the first. So the pushes of different nodes line up by
-//! time, and a queue never returns to the positions that it has popped. An insert takes a tick between those of its neighbours. If
-//! no tick is free, it adds a level to the path of the earlier neighbour.
+//! A position is a path of [`PathLevel`]s, as in Logoot (Weiss, Urso and Molli, 2009). Levels sort by a number, their *tick*. An
+//! element from `RPUSH` or `LPUSH` gets a position with one level, whose tick follows cluster time: it rises for the tail of the
+//! list, and falls for the front. So the pushes of different nodes line up by time, and a queue never returns to the positions that
+//! it has popped. An insert takes a tick between those of its neighbours. If no tick is free, it adds a level to the path of the
+//! earlier neighbour.
 
 use std::ops::Range;
 
@@ -15,8 +16,8 @@ use crate::types::record::CollectionType::{self, List};
 use crate::types::record::{Cause, End, Name, NameRange, NoteKind};
 use crate::types::view::Element;
 
-/// A *position*, the name by which a list element sorts, must fit into an address. A longer name would be shortened by a hash,
-/// which would lose the order of the list.
+/// A *position*, the name by which a list element sorts, must be short enough to be stored in full. The store shortens a longer
+/// name by a hash, which would lose the order of the list.
 const MAX_POSITION_BYTES: usize = Name::SHORT_BYTES / PathLevel::BYTES * PathLevel::BYTES;
 
 /// A pushed element sorts by its *tick*, a number that is derived from the cluster time of the push. This is the number of ticks in
@@ -28,8 +29,8 @@ const MIDDLE: u64 = 1 << 63;
 /// The `index` of the first position that an op allocates. The op's later positions get higher indexes at the tail of a list, and
 /// lower ones at its front.
 const FIRST_INDEX: u32 = 1 << 31;
-/// The distance in [ticks](TICKS_PER_MS) between an inserted element and its neighbour, if it has a neighbour on only one side at
-/// that level of the path. Between two neighbours, it gets the tick in the middle.
+/// An inserted element normally gets the [tick](TICKS_PER_MS) (sort number) halfway between those of its neighbours. If only one
+/// neighbour limits the tick at that `PathLevel`, the element gets a tick at this distance from that neighbour's.
 const STRIDE: u64 = 1 << 32;
 
 /// One component of a *position*, the path by which a list element sorts. Encoded levels sort by `tick`, then by `op_id`, then by
@@ -47,14 +48,14 @@ struct PathLevel {
 impl PathLevel {
     const BYTES: usize = 20;
 
-    /// Returns the position for a push at `end`: a path with only this level. If needed, moves the tick outwards, so that the
-    /// position lies beyond `outermost`, the element that is now at that end.
+    /// Returns the position for an element that is pushed at `end`. The position consists of `self` alone. If needed, its `tick` is
+    /// changed so that it sorts beyond `outermost`, the element that is now at that end.
     fn beyond(self, outermost: Option<&Element>, end: End) -> Vec<u8> {
         let Some(other) = outermost.and_then(|element| Self::of(&element.name, 0)) else {
             return self.append_to(Vec::new());
         };
-        // The tick must differ from that of the outermost element only if another op has pushed that element. Within one op,
-        // `index` gives the order.
+        // If another op has pushed the element that is now at this end, the new `tick` must lie beyond that element's. Elements of
+        // one op may share a `tick`, because `index` orders them.
         let distance = u64::from(other.op_id != self.op_id);
         let tick = match end {
             End::First => self.tick.min(other.tick.saturating_sub(distance)),
@@ -78,8 +79,9 @@ impl PathLevel {
     }
 }
 
-/// Returns a position that sorts between `before` and `after`; `None` if it would be too long. The last level of the new path has
-/// the `op_id` and the `index` of `last_level`, and a `tick` that this function chooses.
+/// Returns a list position that sorts between `before` and `after`; `None` if it would be too long. A position is a sequence of
+/// `PathLevel`s. The last one in the result has the `op_id` and the `index` of `last_level`, and a `tick` that this function
+/// chooses.
 fn between(before: &[u8], after: &[u8], last_level: PathLevel) -> Option<Vec<u8>> {
     let mut path = Vec::new();
     let mut is_bounded = true;
@@ -129,8 +131,8 @@ impl Keyspace<'_> {
     /// if the caller must delete them one by one: either they are few, or a *clearing* (release 0.3.0's delete of a large
     /// collection) hides some of them. For a stream, `kept` must include all *notes*, the elements that hold its metadata.
     ///
-    /// The store may still have hidden elements from before the key last expired. The trim also deletes those that lie between a
-    /// deleted element and the end of the list from which that element is trimmed.
+    /// The store may still have hidden elements from before the key last expired. At each end of the list, this also deletes the
+    /// hidden elements that lie further out than a deleted element.
     pub fn trim_in_bulk(&mut self, key: &str, kind: CollectionType, kept: Range<u64>) -> Result<bool> {
         let item = self.collection(key, kind)?;
         let Some(stored) = self.continued(key, item.as_ref()) else { return Ok(false) };
@@ -164,7 +166,7 @@ impl Keyspace<'_> {
         Ok(true)
     }
 
-    /// Returns the addresses of the first and the last element with these ranks.
+    /// Returns the stored names (addresses) of the first and the last element with these ranks.
     fn ends_of(&self, key: &str, kind: CollectionType, ranks: Range<u64>) -> Result<Option<(Name, Name)>> {
         if ranks.is_empty() {
             return Ok(None);
@@ -176,8 +178,8 @@ impl Keyspace<'_> {
         Ok(self.ranked(key, kind, rank..rank + 1)?.1.next().transpose()?.map(|element| element.address))
     }
 
-    /// Walks inwards from the end `from`, and returns the address of the first stored record, even if that record is hidden. If
-    /// `removed` is set, the walk begins after the element with that rank.
+    /// Walks inwards from the end `from`, and returns the stored name (address) of the first record, even if readers don't see that
+    /// record in the collection. If `removed` is set, the walk begins after the element with that rank.
     fn stored_within(&self, key: &str, kind: CollectionType, from: End, removed: Option<u64>) -> Result<Option<Name>> {
         let mut range = NameRange::of(kind).read_from(from);
         if let Some(rank) = removed

@@ -1,5 +1,6 @@
-//! Converts the address of an element to its rank and back, with [`BlockCounts`]. These ranks follow the order of the addresses;
-//! [`span`](super::span) corrects them for long names.
+//! Converts the *address* of an element (the name under which it is stored) to its rank and back, with [`BlockCounts`]. These ranks
+//! follow the order of the addresses. The address of a long name is shortened by a hash, and may sort differently from the name;
+//! [`span`](super::span) corrects the ranks for that.
 //!
 //! A transaction begins with the block counts of the store, or else with one block. It corrects the counts for its own changes,
 //! and its walks split blocks by adding *fences*, the boundaries between blocks.
@@ -18,7 +19,7 @@ use crate::types::view::{Collection, Element};
 /// block that would get more than [`MAX_CUTS`] fences.
 const CUT_DISTANCE: u64 = 32;
 const MAX_CUTS: u64 = 1_024;
-/// Walks split no more blocks once a collection has this many blocks.
+/// A search splits the block that it reads, unless the collection already has this many blocks.
 const MAX_BLOCKS: usize = 32_768;
 
 /// Caches the block counts of the last unchanged collection that was read by rank. A changed collection keeps its block counts in
@@ -80,8 +81,8 @@ impl Keyspace<'_> {
         bound: &Name,
         end: &Bound<Name>,
     ) -> Result<Option<u64>> {
-        // Reading a larger record counts as more work for the transaction, but a cursor's `count` does not report the sizes of
-        // records. So use this path only for sorted sets, the one type whose records are all small.
+        // A transaction tracks how much work it does, and a larger record counts as more. But `cursor.count()` below does not
+        // report the sizes of the records. So use this path only for sorted sets, the one type whose records are all small.
         if kind != CollectionType::SortedSet || matches!(self.edit_of(key), Edit::Elements(_)) {
             return Ok(None);
         }
@@ -97,15 +98,15 @@ impl Keyspace<'_> {
         Ok(Some(counts.ranks(block).start + count))
     }
 
-    /// Returns the stored collection and the store's block counts, if the store has counted exactly the shown elements.
+    /// Returns the stored collection and the store's block counts, if those counts cover exactly the elements that readers see.
     fn stored_counts(&self, key: &str, kind: CollectionType) -> Result<Option<(Collection, Arc<BlockCounts>)>> {
         let Some(collection) = self.continued(key, self.collection(key, kind)?.as_ref()) else { return Ok(None) };
         let Some(counts) = self.records.block_counts(key, kind)? else { return Ok(None) };
         Ok(counts.hold_for(&collection, &self.stored(key)?.element_counts).then_some((collection, counts)))
     }
 
-    /// Returns the element with the rank `wanted`. Sets and hashes are ranked by address. So are the members of a sorted set that
-    /// have long names and equal scores.
+    /// Returns the element with the rank `wanted`. Sets and hashes are ranked by *address*, the name under which an element is
+    /// stored (a long name is shortened by a hash). So are the members of a sorted set that have long names and equal scores.
     pub fn element_at(&self, key: &str, kind: CollectionType, wanted: u64) -> Result<Option<Element>> {
         self.with_counts(key, kind, |counts| {
             let Some(block) = counts.block_at(wanted) else { return Ok(None) };
@@ -116,7 +117,7 @@ impl Keyspace<'_> {
     }
 
     /// Searches a block until `check` returns `Some` for an element and its rank. With two `ends`, reads one element from each end
-    /// in turn. Splits the block along the way, by adding fences, so that later searches are shorter.
+    /// in turn. Splits the block along the way, by adding block boundaries (fences), so that later searches are shorter.
     fn search_block<T>(
         &self,
         key: &str,
@@ -149,8 +150,8 @@ impl Keyspace<'_> {
         Ok(None)
     }
 
-    /// Calls `read` with block counts of the shown elements, in which every block's count is known. Returns `T::default()` for an
-    /// empty collection.
+    /// Calls `read` with block counts of the elements that readers see, in which every block's count is known. Returns
+    /// `T::default()` for an empty collection.
     fn with_counts<T: Default>(
         &self,
         key: &str,

@@ -1,8 +1,8 @@
 //! The order in which Redis 7.0 lists small collections. Redis promises no order, but applications rely on this one.
 //!
-//! A hash lists its fields in the order of insertion. A new field gets the next [ordinal](crate::types::Meta::ordinal) after the
-//! highest so far, which the *heads* store (the siblings that represent the hash in its key's record). Later writes of the field
-//! copy it. Names decide between equal ordinals.
+//! A hash lists its fields in the order of insertion. Each new field gets a sequence number, its
+//! [ordinal](crate::types::Meta::ordinal), and keeps it through later writes. Fields with equal ordinals sort by name. The highest
+//! ordinal so far is stored in the *heads*, the siblings that represent the hash in its key's record.
 //!
 //! ```text
 //! command                     head   fields
@@ -49,8 +49,8 @@ impl Keyspace<'_> {
     }
 }
 
-/// Finds the order of a small collection: fields by insertion, whole numbers in a set by value, and a sorted set by score. All
-/// other elements keep their order.
+/// Finds the order in which Redis lists a small collection: a hash by insertion, a set of integers by value, and a sorted set by
+/// score. Any other collection keeps its order.
 pub struct RedisOrder {
     kind: CollectionType,
     bytes: usize,
@@ -93,7 +93,8 @@ impl RedisOrder {
 pub fn sort_in_redis_order(elements: &mut Vec<Element>) {
     let Some(kind) = elements.first().map(|first| first.address.kind()) else { return };
     if kind == CollectionType::SortedSet {
-        // `RedisOrder` needs the members in the order of their names. They come by address, which differs for long names.
+        // `RedisOrder` needs the members in the order of their names. The store shortens long names by a hash, so it may return
+        // those in another order.
         elements.sort_by(|one, other| one.name.cmp(&other.name));
     }
     let mut order = RedisOrder::new(kind);

@@ -1,6 +1,6 @@
-//! Concurrent HyperLogLogs. Each is a string with all elements that its writer's node had. Together, these strings determine the
-//! key's [life](super::life): the time from its first write until it expires. The Redis port shows the union of the strings of the
-//! last life. HTTP shows these strings as siblings, all with the same expiry.
+//! How readers see concurrent writes of a HyperLogLog. Each sibling is a string with the whole HyperLogLog of its writer's node.
+//! Only the siblings of the key's last [life](super::life) count; a *life* lasts from a first write until the key expires. The
+//! Redis port shows their union. HTTP shows them as separate siblings, all with the same expiry.
 //!
 //! A flag in their [metadata](crate::types::Meta::is_hyperloglog) distinguishes them from other strings, because a store does not
 //! always load their bytes.

@@ -1,7 +1,7 @@
 //! The value of a counter or a field: a *base*, plus its counter shards, minus what resets have undone. The base is the newest
 //! number that was written as a string.
 //!
-//! The precision of the shards decides which strings count as numbers:
+//! The precision of the shards (integer or decimal) decides which strings count as numbers:
 //!
 //! ```text
 //! siblings, the newest last                         shown
@@ -17,7 +17,7 @@ use crate::types::record::{CompactBytes, CounterShard, Number, Precision, Reset,
 #[derive(Clone, Copy)]
 pub(super) struct WrittenNumber {
     pub(super) hlc: Hlc,
-    /// `None` if no sibling holds the number.
+    /// The dot of the sibling that holds the number; `None` if no sibling does.
     pub(super) dot: Option<Dot>,
     pub(super) number: Number,
 }
@@ -44,7 +44,8 @@ impl<'a> RecordResets<'a> {
     }
 
     /// Returns how much of a counter shard's total was deleted, according to the resets; `None` if no reset applies to the shard's
-    /// [run](CounterShard::run). If several apply, uses the reset that recorded the newest version of the shard.
+    /// [run](CounterShard::run), the series of increments that its total sums up. If several apply, uses the reset that recorded
+    /// the newest version of the shard.
     pub(super) fn undone(&self, dot: Dot, shard: &CounterShard) -> Option<Number> {
         let first = self.0.partition_point(|reset| reset.shard.origin < dot.origin);
         let of_origin = self.0[first..].iter().take_while(|reset| reset.shard.origin == dot.origin);
@@ -84,8 +85,8 @@ pub(super) fn sum<'a>(
     sum + base.map_or(Number::ZERO, |base| base.number)
 }
 
-/// Computes the value of an element from its shown siblings; not for sorted sets. The newest sibling wins. If it is a number, the
-/// result includes all increments. `base` is an older number that is not in the record.
+/// Computes the value of an element from those of its siblings that readers see (`shown`); not for sorted sets. The newest sibling
+/// wins. If it is a number, the result includes all increments. `base` is an older number that is not in the record.
 pub(super) fn element_value<'a>(
     record: &Siblings,
     shown: impl Iterator<Item = &'a Sibling> + Clone,

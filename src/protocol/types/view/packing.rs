@@ -8,8 +8,9 @@ use super::scores::ScoreChange;
 use crate::types::record::{CollectionType, CounterShard, Meta, Name, Number, PackedShards, Sibling, Siblings, Value};
 
 impl Siblings {
-    /// Packs the old counter shards of this record. `element` is the record's address, or `None` for the record of a key. A new
-    /// packed sibling is created only for at least `least` shards, but any number of shards can join an existing one.
+    /// Packs the old counter shards of this record. `element` is the stored name of the record's element, or `None` for the record
+    /// of a key. A new packed sibling is created only for at least `least` shards, but any number of shards can join an existing
+    /// one.
     pub fn pack(&mut self, element: Option<&Name>, least: usize) {
         if self.len() <= least && !self.is_packed() {
             return;

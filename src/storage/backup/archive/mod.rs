@@ -10,8 +10,9 @@
 //! has begun. So the backup has all earlier ops, and may have the first ops of that file. The ops are in causal order. So the backup
 //! plus any prefix of the ops is a state that a node could have shown.
 //!
-//! Only the last op file grows. Each batch is synced before the next is written, so a crash can tear only the last batch. A new op
-//! file gets its final name after its head is on the disk. A backup gets its final name after the op files have all of its ops.
+//! Only the last op file grows. The backup agent appends ops to it in batches, and syncs each before it writes the next, so a crash
+//! can tear only the last batch. A new op file gets its final name after its head is on the disk. A backup gets its final name
+//! after the op files have all of its ops.
 
 mod cut;
 mod op_file;
@@ -82,8 +83,9 @@ impl Archive {
         path.metadata().and_then(|metadata| metadata.modified()).map_err(BackupError::file(&path))
     }
 
-    /// Returns the place at which the op files of the newest intact backup begin, and the header of that backup. If an op is in the
-    /// archive before that place, but not in that backup, the cluster has lost it, for example when all nodes were restored.
+    /// Returns the start of the op file that has the same number as the newest intact backup, and the header of that backup. If an
+    /// op is in the archive before that file, but not in that backup, the cluster has lost it, for example when all nodes were
+    /// restored.
     pub fn newest_backup(&self) -> Option<(ArchivePlace, BackupHead)> {
         let head = |number: &u64| Some((ArchivePlace::start_of(*number), self.backup_head(*number).ok()?));
         self.backups.iter().rev().find_map(head)

@@ -27,7 +27,7 @@ pub enum SurveyDepth<'a> {
 /// A flush of a database, or another op that has deleted keys.
 pub struct ListedDelete {
     pub summary: KeyDeletes,
-    /// The [date](super::timeline) of the delete's first op.
+    /// The [time](super::timeline) of the delete. If the delete took several ops, this is the time of the first.
     pub date: WallMs,
     /// Examples of the deleted keys: the first few that have the prefix given in [`SurveyDepth::Deletes`].
     pub names: Vec<Key>,
@@ -40,8 +40,8 @@ pub struct ArchiveSurvey {
     pub covered: Vec<RangeInclusive<WallMs>>,
     pub deletes: Vec<ListedDelete>,
     pub faults: Vec<BackupError>,
-    /// Whether the survey has passed a backup since the last gap or unreadable batch. Only then do further batches extend the last
-    /// range in `covered`.
+    /// Whether the survey has found a backup since the last gap or unreadable ops. Only then can the following ops be restored, so
+    /// only then do they extend the last range in `covered`.
     is_in_chain: bool,
 }
 
@@ -84,8 +84,8 @@ impl ArchiveSurvey {
         timeline: &ArchiveTimeline,
         depth: SurveyDepth<'_>,
     ) -> Result<(), BackupError> {
-        // A missing backup is not a fault if an older backup and its op files can restore the same times, and the archive has a
-        // newer backup.
+        // A missing backup is not a fault if the archive has a newer backup, and also an older one whose op files reach this point
+        // without a gap. A restore can then begin at that older backup.
         if self.is_in_chain && !archive.backups.contains(&number) && archive.backups.last() > Some(&number) {
             return Ok(());
         }

@@ -159,9 +159,9 @@ pub(super) fn rewrite(tree: &AnyTree, outer: &KeyRange, oldest_needed: SeqNo) ->
     if needed.peek().is_some() {
         let tables = tree.flush_to_tables(needed.chain([Ok(last)]))?.map_or_else(Vec::new, |(tables, _)| tables);
         tree.register_tables(&tables, None, None, &[], oldest_needed)?;
-        // If there were far more live records than estimated, lsm-tree has split them into two new tables. Only the second has the
-        // key after the range, so `drop_range` would drop the first along with the old tables. In that case, drop nothing. The next
-        // survey counts the old tables as garbage.
+        // If there were far more live records than estimated, lsm-tree has split them into two new tables. Only the second ends
+        // with the extra key beyond `outer`. The first lies inside `outer`, so `drop_range` would drop it along with the old
+        // tables. In that case, drop nothing. The next survey counts the old tables as garbage.
         if tables.iter().any(is_inside) {
             return Ok(());
         }

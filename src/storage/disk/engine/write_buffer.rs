@@ -150,8 +150,9 @@ impl WriteBuffer {
         Some(read((!record.is_tombstone).then(|| record.value(bytes))))
     }
 
-    /// Returns the records of a range that have sequence numbers below `seqno`, in order or in reverse. The range must not be empty,
-    /// and must lie in one [section](crate::disk::record::Section). Returns `None` if the buffer has no key in the range.
+    /// Returns the records of a range that have sequence numbers below `seqno`, in order or in reverse. The range must not be
+    /// empty, and must lie in one [section](crate::disk::record::Section): clients' keys, elements, or all other records. Returns
+    /// `None` if the buffer has no key in the range.
     pub(crate) fn range(
         self: Arc<Self>,
         Range { start, end }: Range<UserKey>,
@@ -181,7 +182,8 @@ impl WriteBuffer {
         Some(keys.filter_map(move |(key, first)| buffer.get_listed(&key, first, seqno).map(|value| (key, value))))
     }
 
-    /// Like [`get`](Self::get), for a key whose first record is known.
+    /// Like [`get`](Self::get), but `first` is the index of the key's oldest record. If that is its only record, this saves the
+    /// lookup in the hash table.
     fn get_listed(&self, key: &[u8], first: u32, seqno: SeqNo) -> Option<BufferedValue> {
         let content = self.content.read();
         let record = &content.records[first as usize];
@@ -213,8 +215,8 @@ impl WriteBuffer {
         sorted.records = count;
     }
 
-    /// Returns the newest record of each key, in key order, for a flush. The table needs no older records, because older read
-    /// versions keep reading from this buffer.
+    /// Returns the newest record of each key, in key order, for a flush. The table needs no older records, because the readers of
+    /// older snapshots keep reading from this buffer.
     pub(crate) fn for_table(&self) -> impl Iterator<Item = InternalValue> {
         let content = self.content.read();
         let key = |index: usize| content.records[index].key(&content.bytes);

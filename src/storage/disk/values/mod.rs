@@ -1,6 +1,7 @@
 //! Large values, which lie outside the records of their keys.
 //!
-//! Walks over keys leave large values on the disk, and so do commands that need only a key's type and expiry (`Keyspace::outline`).
+//! Scans of keys don't read large values from the disk. Nor do commands that need only a key's type and expiry
+//! (`Keyspace::outline`).
 
 pub(super) mod out_of_line;
 pub(super) mod pages;

@@ -72,8 +72,8 @@ impl ValueFileGc {
         }
     }
 
-    /// Copies the live large values of the file's next op into the engine. Returns the size of that op, or `None` if
-    /// the file is done.
+    /// Reads the next op of a value file (a segment of the log), and copies its large values that are still in use into the engine.
+    /// Returns the size of that op, or `None` if the file is done.
     fn copy_next_op(&mut self, engine: &Engine, file: u64) -> Result<Option<usize>, StorageError> {
         if !engine.files.is_used(file) {
             return Ok(None);

@@ -1,6 +1,6 @@
 //! Streams. The layers that store and delete elements treat a stream as a list with explicit positions: first its entries by id,
 //! then its [*notes*](notes), which hold its state and its consumer groups. A stream without entries still has a note, and so still
-//! exists. `docs/internals/records.md` shows worked records.
+//! exists. `docs/internals/records.md` has examples.
 
 mod id;
 mod lanes;

@@ -20,12 +20,12 @@ pub(crate) enum NoteKind {
     /// The [`StreamState`].
     State = 1,
     /// The old [`Lanes`], which were moved out of the stream's state: all but the last lane of each node. (A *lane* is the entries
-    /// that one process adds.) If the note is keyed by #group and the group's [epoch](ConsumerGroup::epoch), it holds that group's
-    /// positions in old lanes instead.
+    /// that one process adds.) If the note is keyed by #group and the group's [epoch](ConsumerGroup::epoch), it holds how far that
+    /// group has read each old lane instead.
     OldLanes = 2,
-    /// The id of a process's *lane* (the entries that it adds to the stream), keyed by the process. The `State` note lists the
-    /// lanes, too, but it survives a delete of the stream if another node writes it concurrently. No other process writes this
-    /// note, so a delete removes it, and the process then begins a new lane.
+    /// The id of a process's *lane* (the entries that it adds to the stream), keyed by the process. This note tells the process
+    /// when to begin a new lane: only that process writes it, so a delete of the stream removes it. The list of lanes in the
+    /// `State` note can't tell that, because that note survives the delete if another node writes it concurrently.
     Writer = 3,
     /// A [`ConsumerGroup`], keyed by its name.
     Group = 4,
@@ -100,7 +100,7 @@ pub struct ConsumerGroup {
     #[n(2)]
     pub(crate) positions: Lanes,
     /// The upper 32 bits are the [random number](Self::creation) that tells the group from others of the same name. The lower 32
-    /// bits count [how often](Self::moves) a client has set the group's id.
+    /// bits count [how often](Self::moves) a client has set the group's last delivered id (`XGROUP SETID`).
     #[n(3)]
     pub(crate) epoch: u64,
     /// The number of entries that the group has read, as Redis counts its `entries-read`.
@@ -148,15 +148,15 @@ impl ConsumerGroup {
         (self.epoch >> u32::BITS) as u32
     }
 
-    /// Returns how many times a client has set the group's id. A merge keeps the version of the group with the higher number, so
-    /// `XGROUP SETID` wins against concurrent reads.
+    /// Returns how many times a client has set the group's last delivered id. A merge keeps the version of the group with the
+    /// higher number, so `XGROUP SETID` wins against concurrent reads.
     fn moves(&self) -> u32 {
         self.epoch as u32
     }
 
-    /// Whether this version of a group has also moved past the entry `id`, which the concurrent version `other` has delivered. An
-    /// id does not say which *lane* its entry is in, that is, which process added it. So this returns `true` only if `self` is past
-    /// `id` in every lane that may contain the entry.
+    /// `self` and `other` are concurrent values of one consumer group, and `other` has delivered the stream entry `id`. Returns
+    /// whether `self` has read past that entry, too. An id does not say which *lane* its entry is in, that is, which process added
+    /// it. So `self` must be past `id` in every lane that may contain the entry.
     pub(crate) fn has_passed(&self, id: StreamId, other: &Self) -> bool {
         let mut possible = other.positions.iter().filter(|lane| (lane.first..=lane.last).contains(&id));
         self.moves() == other.moves()
