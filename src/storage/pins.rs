@@ -10,7 +10,8 @@ use parking_lot::Mutex;
 #[derive(Clone, Debug, Default)]
 pub(super) struct GcPins(Arc<Mutex<BTreeMap<u64, usize>>>);
 
-/// Protects the data from a position onwards against garbage collection, until this pin is dropped.
+/// Protects the data from a log position (or, in the engine, a sequence number) onwards against garbage collection, until this pin is
+/// dropped.
 #[derive(Debug)]
 pub struct GcPin {
     pub(super) position: u64,
@@ -18,8 +19,8 @@ pub struct GcPin {
 }
 
 impl GcPins {
-    /// Pins a position. Calls `position` under the lock, so that a concurrent [`lowest`](Self::lowest) can't return a
-    /// higher position.
+    /// Protects the data from `position()` onwards against garbage collection. Calls `position` under the lock, so that a concurrent
+    /// [`lowest`](Self::lowest) can't return a higher position.
     pub(super) fn pin(&self, position: impl FnOnce() -> u64) -> GcPin {
         let mut pinned = self.0.lock();
         let position = position();

@@ -25,8 +25,8 @@ struct LookupAnswer {
     counters: BTreeMap<Key, String>,
 }
 
-/// Marks the keys that are missing at the node, and records the counters that are below their old values. `before` has the values
-/// from before the mistake.
+/// Looks each mistakenly deleted key up at the node. Marks the keys that are still missing, and records the counters that are below
+/// their old values. `before` has the values from before the deletes.
 pub(super) async fn check(
     reader: &mut UndoReader,
     before: &dyn KeyStates,

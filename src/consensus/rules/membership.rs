@@ -71,7 +71,7 @@ impl Membership<'_> {
         self.voters().iter().copied().filter(|voter| !self.reports.is_dead(*voter, self.group)).collect()
     }
 
-    /// Whether a majority of the voters can send their writes to a member.
+    /// Whether a majority of the voters reach `member`, so that they could forward their writes to it.
     pub(crate) fn is_reached_by_majority(&self, member: VoterId) -> bool {
         let reaches = |voter| self.reports.report_of(voter).is_some_and(|report| may_reach(report, member));
         holds_for_majority(self.voters(), reaches)

@@ -7,9 +7,10 @@
 //! back. It continues the trace of a client's write with the spans below. A write is *recorded* if its trace is sampled.
 //!
 //! - `replicate nodeN`, on the writing node: from the write's acceptance to nodeN's acknowledgement, with the failed
-//!   attempts in between as events. Its data is stored with the op, so a restart loses only the attempts before it.
+//!   attempts in between as events. The span's data is stored with the op, so a restart loses only the earlier attempts.
 //! - `apply`, on every other node: from the op's arrival to its visibility there.
-//! - `push nodeN`: one attempt. A batch is one span in the trace of its first recorded write, with links to the others.
+//! - `push nodeN`: one attempt. A push of several writes is one span in the trace of its first recorded write, with links to the
+//!   others.
 //!   Attempts that delivered recorded writes are all exported. Of the failed ones, the first after a success is
 //!   exported, then one every [`attempts::FAILED_PUSH_INTERVAL`], at most [`MAX_FAILED_PUSHES_A_MINUTE`].
 //!

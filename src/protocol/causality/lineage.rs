@@ -1,6 +1,8 @@
 //! The incarnations of one node, indexed so that a query does not walk through all of them.
 //!
-//! An incarnation *implies* its parents: a state that includes its first op also includes the parents' ops that this op depends on.
+//! The *parents* of an incarnation are the node's earlier incarnations on which its first op depends. An incarnation *implies* its
+//! parents: a node that has its first op also has the parents' ops that this op depends on.
+//!
 //! The index consists of *chains*. An incarnation continues the chain that ended with one of its parents, so a node that was only
 //! ever restarted has one chain. An incarnation implies all earlier ones in its chain. A *crossing* records that it also implies
 //! another chain up to some place, because it has a parent there. A query therefore walks through chains, not incarnations.
@@ -16,8 +18,8 @@ use super::{Dot, Incarnation};
 #[derive(Clone, Debug, Default)]
 pub(super) struct Lineage {
     notes: ChunkedMap<Incarnation, ParentList>,
-    /// An index over the parents in `notes`. Inserting an incarnation after one of its children drops the index, and the next query
-    /// builds it again. So loading many incarnations in the order of their random ids builds the index only once.
+    /// An index for finding an incarnation's ancestors. Inserting an incarnation after one of its children drops the index, and the
+    /// next query builds it again. So loading many incarnations in the order of their random ids builds the index only once.
     index: OnceLock<ChainIndex>,
 }
 
@@ -160,7 +162,7 @@ impl ChainIndex {
         self.places.get(own).map(|placed| placed.spot)
     }
 
-    /// Adds an incarnation that has no position yet.
+    /// Adds an incarnation that is not in the index yet.
     fn add(&mut self, own: Incarnation, parents: &[Dot]) {
         let parents: Vec<(Dot, ChainPosition)> = parents.iter().map(|parent| (*parent, self.found(*parent))).collect();
         let ended =
@@ -226,8 +228,8 @@ impl ChainIndex {
         forks.filter(|((_, spot), _)| is_reached(spot)).map(|(_, counter)| *counter).fold(by_next, u64::max)
     }
 
-    /// Finds all ancestors of the incarnations at the positions `open`. Returns, for each chain, the highest index (`place`) at
-    /// which one of these incarnations or ancestors stands.
+    /// Finds all ancestors of the incarnations at the positions `open`. Returns a map from each chain to the position (`place`) of the
+    /// last incarnation in it that is in `open`, or is such an ancestor.
     fn reached(&self, mut open: Vec<ChainPosition>) -> BTreeMap<u32, u32> {
         let mut reached: BTreeMap<u32, u32> = BTreeMap::new();
         while let Some(from) = open.pop() {

@@ -21,7 +21,8 @@ pub(super) struct LogState {
     /// The position of the last staged op that needs a synced commit.
     must_sync: u64,
     pending: VecDeque<StagedOp>,
-    /// The memory for the concurrent values that the pending ops [keep](super::apply) in their records.
+    /// The memory of the concurrent values that the ops in `pending` don't replace. An op rewrites whole records, so it
+    /// [holds](super::apply) these values until its commit.
     kept_bytes: usize,
     ancestry: Arc<Ancestry>,
     /// The ops that the log no longer contains.
@@ -234,7 +235,7 @@ impl LogState {
 }
 
 impl Totals {
-    /// Adds one key to the counts. `siblings` is the number of its values.
+    /// Counts one more key, which has `siblings` values.
     pub fn add(&mut self, siblings: usize) {
         self.keys += u64::from(siblings > 0);
         self.conflicts += u64::from(siblings > 1);

@@ -37,7 +37,7 @@ impl AgreedRemovals {
         !self.refusing_peers.is_empty()
     }
 
-    /// Marks a removal as agreed if enough nodes have configured it. Call this when a peer state has arrived.
+    /// Marks a member's removal as agreed if enough nodes list that member as removed. Call this when a peer state has arrived.
     pub(super) fn count_peers(&mut self, options: &ReplicaOptions, links: &Links) {
         let needed = majority(options.peers.len() + 1).max(2);
         for removed in &options.removed - &self.others {

@@ -222,7 +222,7 @@ pub struct ReplicaOptions {
     /// An op rewrites whole records, so it holds in memory the concurrent values that it does not replace (see [`apply`]). This is
     /// the memory limit for these values in one op. All staged ops together take at most twice as much.
     pub max_kept_bytes: usize,
-    /// The maximum encoded size of an op's entries and messages. A push must be able to carry an op of this size.
+    /// The maximum encoded size of an op's changes to keys and its pub/sub messages. A push must be able to carry an op of this size.
     pub max_op_bytes: usize,
     /// The maximum number of incarnations of this node. A write that would open one more is rejected.
     pub max_incarnations: usize,
@@ -230,7 +230,7 @@ pub struct ReplicaOptions {
     pub max_waiting_ops: usize,
     /// The memory limit for the ops that wait in the [delivery buffer](delivery). It counts their entries and messages.
     pub max_waiting_bytes: usize,
-    /// The memory of the [dot cache](dot_cache).
+    /// The memory limit of the [dot cache](dot_cache), which lets a write replace a key's value without reading the store.
     pub dot_cache_bytes: u64,
     /// The maximum number of messages in flight on a link with a long round trip (see [`window`]): 1 to [`MAX_IN_FLIGHT`].
     pub max_in_flight: usize,

@@ -1,6 +1,6 @@
 //! The rule by which a node chooses the primary, from the [`RoleReport`]s of its peers. It has no votes and no quorum.
 //!
-//! 1. A node that reaches no *claim* to the role makes one. The others follow that claim for as long as it lasts.
+//! 1. A node *claims* the role of primary if it reaches no node that does. The others follow that claim for as long as it lasts.
 //! 2. Of two claims, the one with more followers is stronger, then the newer one. A node counts the followers of both in
 //!    the reports that it has itself, because a rival that was frozen still believes in its followers.
 //! 3. A node gives its claim up for a stronger one if their nodes reach each other, or if a majority follows that claim.
@@ -143,9 +143,8 @@ impl RoleView {
         let strength = |claim: &&RoleReport| (duties(claim), self.followers(claim), claim.term, Reverse(claim.node));
         match claims().find(|claim| Some(claim.node) == self.own.primary) {
             None => claims().max_by_key(strength),
-            // A follower keeps following the same node for as long as that node claims the role. If followers switched to the claim
-            // with more followers, each of two rivals could count more followers for the other, and both would give up their
-            // claims.
+            // A follower keeps following the same node for as long as that node claims to be the primary. If followers switched to the
+            // claimant with more followers, two claimants could each see the other as stronger, and both would step down.
             Some(followed) if followed.node != self.own.node => Some(followed),
             Some(own) => {
                 let rivals = claims().filter(|rival| rival.reaches(own.node) || self.has_majority(rival));
@@ -192,7 +191,7 @@ impl RoleChoice {
         }
     }
 
-    /// Sets the addresses of the node's Redis port and Sentinel port. Only then does the node take part in the choice.
+    /// Sets the addresses of the node's Redis port and Sentinel port. Only then does the node take part in choosing the primary.
     pub fn advertise(&mut self, redis: ClientAddress, sentinel: Option<ClientAddress>) {
         self.view.own.address = Some(redis);
         self.view.own.sentinel = sentinel;
@@ -237,7 +236,8 @@ impl RoleChoice {
         &self.announcer.directory
     }
 
-    /// Chooses the primary by the rule at the top of this module, and updates the directory. Call this several times a second.
+    /// Chooses the primary by the rule at the top of this module, and updates the `Directory` from which the node answers Sentinel
+    /// clients. Call this several times a second.
     pub fn decide(&mut self, now: MonoMs, fitness: Fitness) {
         self.view.own.is_serving = fitness == Fitness::Serving;
         self.view.own.is_read_only = fitness == Fitness::ReadOnly;

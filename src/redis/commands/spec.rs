@@ -171,7 +171,7 @@ pub(crate) enum Flag {
     /// May have a protocol version as its first argument. `MONITOR` shows the version, and redacts the other arguments.
     /// The following commands are not parsed ahead, because the protocol version decides which commands a subscriber may send.
     NamesProtocol,
-    /// May end the authentication, so the following commands are not parsed ahead.
+    /// May log the client out. So the connection parses the following commands only after this one has run.
     LogsOut,
     /// Ends the connection.
     Closes,
@@ -338,9 +338,9 @@ impl CommandSpec {
         self.access != Access::Open && !self.has(Flag::NotInScripts) && !self.is_about_scripts()
     }
 
-    /// Whether the command needs a batch of its own. A scan over keys does, because it takes long. So does a command such as
-    /// `SELECT`: a refused batch discards its changes to the session, but the later commands rely on the `SELECT` even if an
-    /// earlier write fails.
+    /// Whether the command needs a batch of its own. A scan over keys does, because it takes long. So does a command such as `SELECT`,
+    /// which changes the connection's state. A refused batch discards such changes, but the later commands rely on the `SELECT` even
+    /// if an earlier write fails.
     pub(crate) fn runs_alone(&self) -> bool {
         self.has(Flag::Alone) || self.has(Flag::Walks) || self.group == Group::Connection
     }

@@ -9,11 +9,11 @@
 //! | earlier batches to return from the primary | it goes there, and has over 16 KiB | this node's share of the primary's memory | it waits |
 //! | the read pool, to load its records | reads of files are slow | the queue of the pool | `ERR` |
 //! | space in the caches | eviction lags behind its write | the wait for eviction | `OOM` |
-//! | the multi-op lock | it has a multi-op command, or met one | 250 ms | the forwarder sends it again |
+//! | the multi-op lock | it has a multi-op command, or found one running | 250 ms | the forwarder sends it again |
 //! | the key count | it has `DBSIZE` | 4 scans at a time | it waits |
 //! | the large permit | an op, a reply or a script needs much memory | 1 at a time | it waits |
 //! | a thread of its own | it scans keys, or is a long read | 4 of each at a time | it waits |
-//! | the permit for a long script | a script needs more than 2 ms | 1 at a time, and 1 for proposed batches | `BUSY` after 10 time limits |
+//! | the permit for a long script | a script needs more than 2 ms | 1 at a time, and 1 for proposed batches | `BUSY` after 10 × the time limit |
 //! | the pub/sub dispatcher | it writes while messages queue up | 256 KiB | it waits |
 //!
 //! The first two waits are at the client's node, even if the batch runs at the primary. So the [requester](super::Requester) calls
@@ -125,8 +125,9 @@ impl Executor<'_> {
     /// Takes the [multi-op lock](crate::limits::multi_op), which keeps other ordered writes from running between the ops of one
     /// command. In shared mode, returns the guard. In exclusive mode, stores the guard in the executor and returns `None`.
     async fn lock_multi_op(&mut self, mode: MultiOpMode) -> Result<Option<OwnedRwLockReadGuard<()>>> {
-        // If the wait for the lock times out, the batch is retried through the forwarder, which notices if the client disconnects.
-        // A local batch of several steps is split first, because its first step might be one that can't be forwarded.
+        // If the wait for the multi-op lock times out, the batch is retried as a forwarded batch, because the forwarder notices if the
+        // client disconnects. A batch that was not forwarded and has several steps is split first, because its first step might be one
+        // that can't be forwarded.
         let must_split = self.mode.is_none() && self.plan.range.len() > 1;
         let timed_out = if must_split { RetryReason::Split(None) } else { RetryReason::Primary };
         let lock = self.order().multi_op_lock(self.server);

@@ -1,5 +1,5 @@
-//! Incidents: faults that are single events, such as a duplicate delivery. Each incident remains a symptom for a while after its
-//! last event.
+//! Incidents: faults that are single events, such as a duplicate delivery. The node reports each incident as a finding for a while
+//! after its last event.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};

@@ -45,7 +45,7 @@ impl RestoredCluster<'_> {
 }
 
 pub struct RestoredState {
-    /// The summary of the backup, with the time, the version vector and the live keys of the restored state.
+    /// The backup's summary, but with the time, the version vector and the number of live keys as they are after the restore.
     pub summary: BackupSummary,
     /// How many keys have expired between the time of the restored state and now.
     pub expired_keys: u64,
@@ -66,8 +66,8 @@ pub(super) struct Restoration {
     builder: DirectoryBuilder,
     summary: BackupSummary,
     cluster_id: Option<ClusterId>,
-    /// Which ops the store has so far: its version vector, and the *ancestry* (which ops of a node's earlier incarnations each
-    /// later incarnation implies).
+    /// Which ops the store has so far: its version vector, and the *ancestry* (for each incarnation, the ops of the same node's
+    /// earlier incarnations on which it depends).
     state: TransferredState,
     /// The time that the restored state has reached, in [cluster time](causeway_protocol::replica::ClusterTime).
     pub(super) time: WallMs,

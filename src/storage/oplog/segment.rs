@@ -21,7 +21,7 @@ const BASELESS_MAGIC: &[u8; 16] = b"causeway oplog 1";
 
 const HEADER_BYTES: usize = 32;
 
-/// The maximum length of a base record. The header of a damaged record may state a greater length.
+/// The maximum length of a segment's first record, which holds its `Base`. The header of a damaged record may state a greater length.
 const MAX_BASE_BYTES: usize = 16 << 20;
 
 const ENDING: &str = "ops";
@@ -39,7 +39,8 @@ pub(super) struct Segment {
     /// The position of the segment's first op. That op may not exist yet.
     pub(super) first: u64,
     pub(super) salt: u32,
-    /// The state before the segment. `None` if this is the very first segment, or if that state is unknown.
+    /// The node's state before the segment's first op, such as its version vector. `None` if this is the very first segment, or if
+    /// that state is unknown.
     pub(super) base: Option<Base>,
     /// The offset at which the segment's first commit begins.
     pub(super) start: u64,
@@ -87,7 +88,8 @@ impl Segment {
 
     /// Durably deletes the segment and its summary.
     pub(super) fn delete(&self) -> io::Result<()> {
-        // Deletes the segment last. A start can read a segment without a summary, but would never delete a summary without a segment.
+        // Deletes the summary (the segment's index file) first, in case of a crash in between. At its start, a node can read a segment
+        // without a summary, but would never delete a summary without a segment.
         files::remove_file(&self.summary_path())?;
         files::remove_file(&self.path)?;
         self.path.parent().map_or(Ok(()), files::sync_dir)
@@ -129,7 +131,8 @@ pub(super) fn list(directory: &Path) -> io::Result<Vec<(u64, PathBuf)>> {
     Ok(found)
 }
 
-/// Reads the [`Base`] of a segment, and returns it with the offset of its end. Returns `None` if the base is invalid.
+/// Reads the [`Base`] of a segment: the node's state before the segment's first op. Also returns the file offset at which the base
+/// ends. Returns `None` if the base is invalid.
 fn read_base(file: &File, salt: u32) -> io::Result<Option<(Base, u64)>> {
     let Some(bytes) = read_some(file, HEADER_BYTES, record::HEADER_BYTES)? else { return Ok(None) };
     let length = bytes.first_chunk().map_or(0, record::length);

@@ -26,9 +26,9 @@ pub struct Budget {
     pool: Arc<MemoryPool>,
     limit: usize,
     own: Arc<BudgetUser>,
-    /// The other user of a [shared](MemoryPool::shared_budgets) limit.
+    /// If two components [share](MemoryPool::shared_budgets) the limit, the memory use of the other one.
     other: Arc<BudgetUser>,
-    /// The bytes of the shared limit that are kept free for the other user, even if that user needs none now.
+    /// The bytes of a shared limit that are kept free for the other component, even if that component needs none now.
     reserve: usize,
 }
 
@@ -62,7 +62,7 @@ impl Budget {
         self.own.used.load(SeqCst)
     }
 
-    /// Returns how many bytes this user may reserve in total at the moment, including those that it has already reserved.
+    /// Returns how many bytes this budget's reservations may total at the moment, including those that are already reserved.
     pub fn capacity(&self) -> usize {
         self.limit.saturating_sub(self.other.used.load(SeqCst).max(self.reserve)).min(self.pool.left_to(self))
     }
@@ -75,9 +75,9 @@ impl Budget {
         self.admits(self.used(), bytes)
     }
 
-    /// Whether a buffer of `bytes` fits into the budget, if the other buffers of the budget's user take `others` bytes. This is the
-    /// rule for callers that can't wait. If there are no other buffers, any size fits, because an oversized buffer could otherwise
-    /// never be served.
+    /// Whether a buffer of `bytes` fits into the budget, if the budget's other buffers take `others` bytes. This is the rule for
+    /// callers that can't wait. If there are no other buffers, any size fits, because an oversized buffer could otherwise never be
+    /// served.
     fn admits(&self, others: usize, bytes: usize) -> bool {
         others == 0 || others + bytes <= self.capacity()
     }
@@ -123,7 +123,7 @@ pub struct Reservation {
     allowance: usize,
     counted: usize,
     /// The *overdraft*: the right to exceed the budget, which one reservation has at a time. The reservation keeps this right until
-    /// its buffer has shrunk to `allowance` bytes or fewer.
+    /// its buffer has shrunk to `allowance`, the size up to which a buffer does not count against the budget.
     overdraft: Option<OwnedMutexGuard<()>>,
 }
 
@@ -167,7 +167,7 @@ impl Reservation {
         }
     }
 
-    /// Adds `bytes` to the reservation, without a check of the limit. Returns the new total of the budget's user.
+    /// Adds `bytes` to the reservation, without a check of the limit. Returns the new total of all reservations in this budget.
     pub fn grow(&mut self, bytes: usize) -> usize {
         debug_assert!(!self.is_overdraft(), "a buffer with the overdraft grows by `take`");
         self.counted += bytes;
@@ -175,13 +175,13 @@ impl Reservation {
     }
 
     /// Whether the budget admits this buffer at its current size. It does if the buffer takes nothing from the budget, if it fits
-    /// beside the other buffers, or if the budget's user has no other buffer.
+    /// beside the other buffers, or if the budget has no other buffer.
     pub fn fits(&self) -> bool {
         self.charged() == 0 || self.budget.admits(self.budget.used() - self.counted, self.counted)
     }
 
-    /// Waits until the budget has capacity or the overdraft is free, and then resizes the reservation to `bytes`. This method is
-    /// cancel safe.
+    /// Waits until the budget has capacity, or until this reservation gets the *overdraft* (the right to exceed the budget, which one
+    /// reservation has at a time). Then resizes the reservation to `bytes`. This method is cancel safe.
     pub async fn take(&mut self, bytes: usize) {
         let user = self.budget.own.clone();
         let counted = bytes.saturating_sub(self.allowance);
@@ -195,7 +195,8 @@ impl Reservation {
         }
     }
 
-    /// Like [`take`](Self::take), but never waits and never acquires the overdraft. Returns whether the reservation was resized.
+    /// Like [`take`](Self::take), but never waits and never exceeds the budget by an overdraft. Returns whether the reservation was
+    /// resized.
     pub fn try_take(&mut self, bytes: usize) -> bool {
         let counted = bytes.saturating_sub(self.allowance);
         if counted == 0 || self.is_overdraft() {
@@ -222,7 +223,8 @@ impl Reservation {
         self.count_if(counted, |others| others + counted + counted / 4 <= capacity)
     }
 
-    /// Sets the counted bytes if `fits` allows that, and returns whether it did. `fits` gets the bytes of the user's other buffers.
+    /// Sets the bytes that this reservation counts against the budget, if `fits` allows that, and returns whether it did. `fits` gets
+    /// the total size of the budget's other buffers.
     fn count_if(&mut self, counted: usize, fits: impl Fn(usize) -> bool) -> bool {
         let resized = |used| Some(used - self.counted).filter(|others| fits(*others)).map(|others| others + counted);
         let has_capacity = self.budget.own.used.fetch_update(SeqCst, SeqCst, resized).is_ok();

@@ -2,14 +2,15 @@
 //!
 //! Each origin that has added to a number has one sibling, a [`CounterShard`]. Only that origin changes the shard, so concurrent
 //! increments never conflict. If the origin increments while another node deletes, its next shard still includes the deleted
-//! amount. So a write that replaces another origin's shard records that shard's total in a [`Reset`], and readers subtract it:
+//! amount. So a write that replaces another origin's shard records that shard's total in a [`Reset`], and readers subtract it.
+//! In this example, a1 is an op of node a, and b1 and b2 are ops of node b:
 //!
 //! ```text
 //! op   command          siblings after all ops so far              shown
 //! b1   INCRBY n 100     b1: shard 100                              100
 //! a1   DEL n            a1: tombstone, reset (b1, 100)             nothing
 //! b2   INCR n           a1: tombstone, reset (b1, 100)             101 - 100
-//!      (unaware of a1)  b2: shard 101, in the run of b1
+//!      (unaware of a1)  b2: shard 101, which includes b1's 100
 //! ```
 
 use std::sync::Arc;
@@ -33,7 +34,7 @@ pub struct CounterShard {
     /// one sibling for a key, so the shard has to carry the 5, too. Readers add the start value to the sum, unless a reset has
     /// undone an increment of the run. It is decimal if `total` is.
     pub base: Option<(Hlc, Number)>,
-    /// The dot of the string from which the counter continued when the shard was written, as after `SET n 5` and `INCR n`. HTTP
+    /// If the counter began as a string, as with `SET n 5` and then `INCR n`: the dot of that string, as of this shard's write. HTTP
     /// shows that string and the shard as one value.
     pub continues: Option<Dot>,
     /// Whether the op that wrote the shard had a float increment. `total` is decimal then.

@@ -41,7 +41,7 @@ pub struct PackedShards {
     pub(crate) bytes: Box<[u8]>,
 }
 
-/// The clock reading of a shard, the time at which it was written, and the log position at which it arrived on this node.
+/// Three numbers of a counter shard: its hybrid logical clock, the wall time of its write, and its position in this node's log.
 type Moments = [u64; 3];
 
 impl PackedShards {
@@ -163,8 +163,8 @@ impl Siblings {
         self.iter().map(|sibling| sibling.packed_shards().map_or(1, |packed_shards| packed_shards.count)).sum()
     }
 
-    /// Unpacks the record if an entry may affect a packed counter shard. `names` yields the dots of the siblings that the entry
-    /// replaces or gives a new expiry, and `meta` holds the entry's resets.
+    /// Unpacks the record if an op's change to it may affect a packed counter shard. `names` yields the dots of the siblings that the
+    /// op replaces or gives a new expiry, and `meta` holds the resets that the op writes.
     pub(super) fn unpack_for<'a>(&mut self, mut names: impl Iterator<Item = &'a Dot>, meta: Option<&Meta>) {
         if !self.is_packed() {
             return;

@@ -164,7 +164,8 @@ impl Siblings {
         self.iter().filter(|sibling| !sibling.value.is_tombstone())
     }
 
-    /// Iterates over the dots of the values that a delete would remove. Tombstones don't count: a delete only writes them again.
+    /// Iterates over the dots of the values that a delete would remove. Leaves out tombstones, which a delete would only replace by
+    /// another tombstone.
     pub fn deletable(&self) -> impl Iterator<Item = Dot> {
         self.values().map(|sibling| sibling.dot)
     }
@@ -201,7 +202,8 @@ impl Siblings {
             .filter(|only| (only.value.is_string() || only.value.shard().is_some()) && self.element_counts.is_empty())
     }
 
-    /// Returns the class of the record that has this address; `None` if the record does not exist.
+    /// Classifies the record of the element `name`, for example as live or as only tombstones. Returns `None` if the record does not
+    /// exist.
     pub(crate) fn class(&self, name: &Name) -> Option<RecordClass> {
         let written: WallMs = self.iter().map(|sibling| sibling.meta().written).max()?;
         if let Some(class) = legacy::class(name, written) {
@@ -248,8 +250,8 @@ impl Siblings {
         self.with(all)
     }
 
-    /// Drops the long strings and names of the siblings that an entry replaces, to save memory. Nothing needs them, and they may be
-    /// far larger than the entry.
+    /// Saves memory by dropping the long strings and long element names from the siblings that an op replaces. Nothing needs them, and
+    /// they may be far larger than the op's change.
     pub(crate) fn outlined(self, is_replaced: impl Fn(Dot) -> bool) -> Self {
         if self.size() <= Name::SHORT_BYTES {
             return self;
@@ -346,8 +348,8 @@ impl Siblings {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RecordChange {
     pub name: Name,
-    /// The earlier record, without the long strings and names that the entry replaces. It may still have values that the entry's
-    /// bulk deletes remove.
+    /// The earlier record, without the long strings and long element names that the op replaces. It may still have values that the
+    /// op's bulk deletes of this key remove.
     pub before: Siblings,
     /// Empty: the record is deleted.
     pub after: Siblings,

@@ -22,7 +22,7 @@ pub(super) struct CollectionDraft {
     /// that element, so walks skip them.
     popped: [Option<Name>; 2],
     runs: ChangedRuns,
-    /// The block counts of the shown elements, once a command has needed them.
+    /// The block counts of the collection with this draft's changes applied. They are computed when a command first needs them.
     pub(super) counts: Cell<Option<Arc<BlockCounts>>>,
 }
 
@@ -164,12 +164,12 @@ impl CollectionDraft {
         element(address, change).filter(|_| change.cause == Some(Cause::Push(end)))
     }
 
-    /// Whether the transaction has written `value` within a range of a list.
+    /// Whether this transaction has written a list element that lies in `range` and equals `value`.
     pub(super) fn has_written(&self, range: &NameRange, value: &[u8]) -> bool {
         range.select(self.ranked()).any(|(_, element)| *element.value == *value)
     }
 
-    /// Removes all elements of a list but the `count` that have the addresses `kept`.
+    /// Trims a list to the range of addresses `kept`, which holds `count` elements.
     pub(super) fn trim(&mut self, kept: RangeInclusive<Name>, count: u64) {
         self.remove_written(|address| !kept.contains(address));
         let (mut first, mut last) = kept.into_inner();
@@ -188,7 +188,7 @@ impl CollectionDraft {
         self.changes.trim = Some(ListTrim { spared, count });
     }
 
-    /// Removes some of the elements that the transaction has written to a list.
+    /// Removes those list elements that this transaction has written and whose addresses `is_removed` selects.
     pub(super) fn remove_written(&mut self, is_removed: impl Fn(&Name) -> bool) {
         // The block counts become invalid, because the caller removes stored elements, too.
         self.counts.take();

@@ -14,14 +14,14 @@ pub enum KeyspaceError {
     /// An ordered write is too large for a member. Holds the [weight](super::OpSize::weight) of the largest write for which all
     /// members have enough memory.
     TooLargeForMember(usize),
-    /// A command that writes has done more units of work than this limit allows. Each lookup, and each record that it iterates
-    /// over, is a unit.
+    /// A write command has done more units of work than this limit allows. Each lookup counts as one unit, and so does each record
+    /// that the command iterates over.
     TooMuchWork(usize),
     Unreadable(String),
     Interrupted(Interruption),
     /// An insert into a list found no free position (sort key) between its two neighbours.
     NoPosition,
-    /// The collection has another element whose long name has the same address.
+    /// The element's name is so long that it is stored under a hash, and another element of the collection has the same hash.
     NameCollision,
 }
 
@@ -71,9 +71,10 @@ pub struct OpSettings {
     pub node: NodeId,
     /// A unique id of this process. It changes when the node restarts.
     pub process: u64,
-    /// The maximum number of elements that a trim lists in its entry. A larger trim becomes a bulk delete.
+    /// The maximum number of elements that an op names one by one when it trims a collection. A larger trim becomes a bulk delete.
     pub max_trimmed: u64,
-    /// The databases in which a client's delete is an [invalidation](crate::types::Invalidation).
+    /// The cache databases in which a client's delete is an [invalidation](crate::types::Invalidation): it also deletes the values
+    /// that were written concurrently.
     pub invalidated: DatabaseSet,
     /// The databases in which a write may begin a session, by adding a [creation dot](crate::types::CreationDots).
     pub sessions: DatabaseSet,

@@ -1,4 +1,4 @@
-//! Transactions. Their commands see each key with at most one value, the newest that is shown. The [`Keyspace`] keeps a
+//! Transactions. Their commands see at most one value for each key: the newest visible one. The [`Keyspace`] keeps a
 //! [`draft`] of each changed key, and at the end turns each draft into the one change that has its net effect.
 //!
 //! [`keyspace`] has the commands that work on all types, and [`elements`] those for all collections. The commands of a single

@@ -37,7 +37,7 @@ impl Span {
         Self { kind, is_by_score: kind == SortedSet, start: Vec::new(), end: None }
     }
 
-    /// Returns the elements before a position.
+    /// Returns the span of all elements whose sort keys are less than `position`.
     pub(super) fn before(kind: CollectionType, position: &[u8]) -> Self {
         Self { end: Some(position.into()), ..Self::all(kind) }
     }

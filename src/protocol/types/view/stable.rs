@@ -14,8 +14,8 @@ use std::sync::Arc;
 use crate::causality::{Ancestry, Dot, Origin, VersionVector};
 use crate::types::record::{Reset, Sibling, Siblings};
 
-/// Tells which ops are *stable* at this node. An op is stable once each peer has sent a peer state that includes the op, and this
-/// node has all ops in these peer states.
+/// Tells which ops are *stable* at this node. An op is stable once each peer has reported a version vector that includes the op, and
+/// this node has all ops of these vectors.
 #[derive(Clone, Debug)]
 pub struct StableOps {
     /// For each peer, a version vector that the peer has reported. This node has all ops of these vectors.
@@ -26,7 +26,7 @@ pub struct StableOps {
 }
 
 impl StableOps {
-    /// Whether an op that this node has is stable.
+    /// Whether an op that this node has is *stable*: each peer has reported that it has the op, too, in one of the vectors in `peers`.
     pub fn has(&self, op: Dot) -> bool {
         self.peers.iter().all(|ops| self.ancestry.covers(ops, op))
     }

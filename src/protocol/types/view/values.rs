@@ -7,7 +7,7 @@ use crate::causality::WallMs;
 use crate::types::record::{CollectionType, KeyStates, Siblings, Unreadable};
 
 /// Returns the values of a key, expired ones included. An [ended](Siblings::is_ended) key (a deleted session) has no values. `now`
-/// matters only for legacy forms.
+/// matters only for data that earlier releases have written.
 pub(crate) fn all(siblings: &Siblings, port: Port, now: WallMs) -> Vec<KeyValue<'_>> {
     if let Some(only) = only_collection(siblings) {
         return vec![only];
@@ -33,7 +33,8 @@ fn only_collection(siblings: &Siblings) -> Option<KeyValue<'_>> {
     Some(KeyValue { combined, members: vec![head], newest: head, life: Life::of_head(head) })
 }
 
-/// Returns the values whose expiry comes from a [life](super::life): counters, HyperLogLogs and collections, but not plain strings.
+/// Returns a key's counters, HyperLogLogs and collections, but not its plain strings. These types derive [one expiry](super::life)
+/// from all their concurrent writes.
 fn with_heads(siblings: &Siblings, port: Port) -> Vec<KeyValue<'_>> {
     let mut values = Vec::with_capacity(1);
     values.extend(counter::counters(siblings, port).into_iter().flatten());
@@ -44,7 +45,7 @@ fn with_heads(siblings: &Siblings, port: Port) -> Vec<KeyValue<'_>> {
     values
 }
 
-/// Like [`all`], but reads elements where needed, to leave out collections that turn out to be empty.
+/// Returns a key's values like [`all`], but leaves out empty collections. Reads elements where that is needed to find them.
 pub(crate) fn present<'a>(
     siblings: &'a Siblings,
     port: Port,

@@ -1,4 +1,4 @@
-//! Chooses how a change becomes an entry.
+//! Turns a requested change of one key into an `Entry`, the part of an op that changes that key.
 
 use super::builder::{DeleteNotes, EntryBuilder, PreparedEntry};
 use super::change::{Change, ChangeError};
@@ -17,7 +17,7 @@ pub(crate) trait PeerKnowledge {
     fn stable_ops(&self) -> Option<StableOps>;
 }
 
-/// Makes the entries of one op, which share its budgets.
+/// Makes the entries of one op, one for each changed key. They share the op's limits on how many deleted elements it may list.
 pub(crate) struct EntryWriter<'a> {
     pub(crate) next: NextOp,
     /// The records as of the last staged op.
@@ -27,7 +27,7 @@ pub(crate) struct EntryWriter<'a> {
 }
 
 impl EntryWriter<'_> {
-    /// Returns the entry of a change; `None` if the change reaps garbage and finds none.
+    /// Returns the part of the op that makes `change` to `key`; `None` if the change only reaps, and finds nothing to reap.
     pub(crate) fn entry(
         &mut self,
         key: Key,

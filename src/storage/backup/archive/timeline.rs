@@ -1,6 +1,8 @@
 //! Assigns a time, its *date*, to each op of an archive. The list of database flushes, the time ranges that the archive covers, and a
 //! restore to a point in time all use these dates, so they agree.
 //!
+//! Here a *batch* is a set of ops that the backup agent appends to the archive together.
+//!
 //! An op carries only the time of its writer's clock, which may be wrong. But the op reached the archive within a *window* of
 //! *cluster time*, the time on which most nodes' clocks agree. The window begins at the *horizon* of the previous batch: the time
 //! up to which the archive then had all ops that a majority of the nodes had. It ends at the end time of the op's own batch. The
@@ -25,17 +27,17 @@ use crate::backup::{BackupError, has_op};
 
 /// Two nodes can disagree on the [cluster time](causeway_protocol::replica::ClusterTime) by this much.
 pub(super) const TOLERANCE_MS: u64 = 1_000;
-/// A clock that jumps and is later corrected leaves two marks in the times of the batches: a leap forward and a step back, of about
-/// the same size. A leap matches a step if it is larger by at most this much. It is larger because real time also passes between
-/// two batches, usually two seconds.
+/// A clock that jumps and is later corrected leaves two marks in the times of the archive's batches of ops: a leap forward and a step
+/// back, of about the same size. A leap matches a step if it is larger by at most this much. It is larger because real time also
+/// passes between two batches, usually two seconds.
 const MAX_SURPLUS_MS: u64 = 10_000;
 
-/// A series of batches whose times contradict the times of the batches around them.
+/// Consecutive batches of ops in the archive whose times contradict the times of the batches around them.
 #[derive(Debug)]
 struct ClockJump {
     places: Range<ArchivePlace>,
     time: WallMs,
-    /// The true times of the batches lie in this range.
+    /// The true times of these batches of ops lie in this range.
     doubt: RangeInclusive<WallMs>,
 }
 
@@ -45,7 +47,8 @@ pub(super) struct ArchiveTimeline {
 }
 
 impl ArchiveTimeline {
-    /// Reads all op files. Ignores their faults, because the caller's own walk finds them again.
+    /// Finds the clock jumps in all of the archive's files of ops. Ignores faults in these files, because the caller reads them, too,
+    /// and then finds the faults again.
     pub(super) fn of(archive: &Archive) -> Self {
         let mut walk = archive.walk(ArchivePlace::start_of(archive.first_number().unwrap_or(1)));
         let mut times = Vec::new();
@@ -70,7 +73,8 @@ impl ArchiveTimeline {
         Self { jumps }
     }
 
-    /// Returns the cluster time `time`, which the archive stores at `place`, or its correction if `place` lies within a clock jump.
+    /// Returns the cluster time `time`, which the archive's files store at the location `place`. If that time was written during a
+    /// clock jump, returns the corrected time instead.
     pub(super) fn time_at(&self, place: ArchivePlace, time: WallMs) -> WallMs {
         self.jumps.iter().rfind(|jump| jump.places.contains(&place)).map_or(time, |jump| jump.time)
     }
@@ -104,7 +108,7 @@ fn wrong_side(times: &[(ArchivePlace, WallMs)], step: usize) -> (Range<usize>, W
     if was_ahead { (step - too_late..step, low) } else { (step..step + too_early, high) }
 }
 
-/// The period, in [cluster time](causeway_protocol::replica::ClusterTime), in which the ops of a batch have reached the archive.
+/// The period, in [cluster time](causeway_protocol::replica::ClusterTime), in which one batch of ops has reached the archive.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct BatchWindow {
     pub(super) earliest: WallMs,
@@ -118,12 +122,12 @@ impl BatchWindow {
     }
 }
 
-/// An [`ArchiveWalk`] that tracks when each batch has reached the archive, and up to which time the archive is complete. It
+/// An [`ArchiveWalk`] that tracks when each batch of ops has reached the archive, and up to which time the archive is complete. It
 /// corrects both for clock jumps.
 pub(super) struct DatedWalk<'a> {
     pub(super) files: ArchiveWalk<'a>,
     timeline: &'a ArchiveTimeline,
-    /// The period in which the ops of the last batch have reached the archive.
+    /// The period in which the last batch of ops that the walk has read reached the archive.
     pub(super) window: BatchWindow,
     /// The latest time for which the archive is complete so far: the walk has passed every op that a majority of the nodes had at
     /// that time.

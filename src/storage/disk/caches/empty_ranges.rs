@@ -2,7 +2,7 @@
 //! such a range if crossing it took long. Later listings skip the range, in both directions. A write into the range *cuts* it into
 //! two pieces. A bulk delete records its ranges at once.
 //!
-//! A [`ShownListing`] does the same for the hidden elements of a collection.
+//! A [`ShownListing`] does the same for the elements that a collection had before it expired, which reads hide.
 //!
 //! Promises: a range that is skipped is empty in the snapshot that the listing reads; memory is bounded.
 
@@ -70,7 +70,7 @@ struct RangeState {
 struct EmptyRange {
     /// The first key after the range.
     end: Vec<u8>,
-    /// The range is empty in all snapshots from this position on.
+    /// The range is empty in all snapshots from the commit at this position on.
     since: u64,
     keeps: KeptSide,
     /// The estimated number of records that bulk deletes have deleted from the range.
@@ -106,8 +106,8 @@ fn up_to(key: &[u8]) -> (Bound<&[u8]>, Bound<&[u8]>) {
 }
 
 impl RangeState {
-    /// Caches an empty range, and merges it with the cached ranges that it overlaps or adjoins. If such a neighbour is valid for
-    /// another [life](hidden) of the collection, the neighbour is dropped instead.
+    /// Caches an empty range, and merges it with the cached ranges that it overlaps or adjoins. A neighbour is dropped instead if it
+    /// is valid for another [life](hidden) of the collection. A new life begins when an expired collection is written again.
     fn record(&mut self, Range { mut start, mut end }: Keys, mut since: u64, mut removed: u64, life: Option<WallMs>) {
         if start >= end {
             return;
@@ -250,8 +250,8 @@ impl EmptyRanges {
         if state.forgets_pieces_at.is_none() {
             return changes.for_each(|change| state.write(key_of(change).as_ref()));
         }
-        // Shuffles the keys. When a key splits a range, `cut` assumes that each piece has half of the range's deleted records. With
-        // keys in sorted order, that estimate would be far off.
+        // Shuffles the keys. When a key splits a range, `cut` assumes that each piece has half of the range's deleted records. Sorted
+        // keys would each split the range near its start, so that estimate would be far off.
         let mut changes = Vec::from_iter(changes);
         fastrand::Rng::with_seed(position).shuffle(&mut changes);
         changes.into_iter().for_each(|change| state.write(key_of(change).as_ref()));
@@ -299,8 +299,8 @@ impl<R, I> Listing<R, I> {
         Self { ranges, read, is_reverse, position, life: None, subrange: None, rest: keys, recording }
     }
 
-    /// Returns the range between the last key that was found and `next`. If `next` is `None`, the range extends to the end of the
-    /// scan.
+    /// Returns the empty range that the scan has just crossed: from the last key that it found to the key `next`. If `next` is `None`,
+    /// the range extends to the end of the scan.
     fn crossed(&self, next: Option<&[u8]>) -> Option<Keys> {
         let Range { start, end } = self.recording.as_ref()?.ahead.clone();
         let crossed = match next {
@@ -387,10 +387,9 @@ where
             // Decides whether to cache the empty range that the scan has just crossed:
             // - If crossing it took `LONG_SCAN` or longer, cache it.
             // - If the scan has skipped a cached range inside it, cache it. The cached range thus grows as keys beside it are
-            // deleted.
+            //   deleted.
             // - Otherwise read the range again, and cache it only if that is slow, too. The first read may have been slow only
-            // because
-            //   the thread waited for a processor or for the disk.
+            //   because the thread waited for a processor or for the disk.
             let again = Instant::now();
             if took >= LONG_SCAN {
                 self.record(crossed, took.as_micros() as u64);

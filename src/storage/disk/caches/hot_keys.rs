@@ -40,7 +40,7 @@ struct CacheShard {
 }
 
 struct VersionedEntry {
-    /// The value is valid from this position on.
+    /// The value is valid for snapshots from this log position on.
     position: u64,
     value: Siblings,
 }
@@ -63,12 +63,13 @@ impl HotKeyCache {
         Self { shards: (0..SHARDS).map(shard).map(Mutex::new).collect(), hasher: RandomState::default() }
     }
 
-    /// The value of `key` in the state at `position`, if it is cached.
+    /// The value of `key` in the snapshot at the log position `position`, if it is cached.
     pub(crate) fn get(&self, key: &str, position: u64) -> Option<Siblings> {
         self.shard(key).entries.get(key).filter(|entry| entry.position <= position).map(|entry| entry.value.clone())
     }
 
-    /// Caches a value that was read from the state at `position`, unless a later commit wrote any key in the same cache shard.
+    /// Caches a value that was read from the snapshot at the log position `position`, unless a later commit wrote any key in the same
+    /// cache shard.
     pub(crate) fn keep(&self, key: &str, position: u64, value: &Siblings) {
         let mut shard = self.shard(key);
         if shard.changed <= position {

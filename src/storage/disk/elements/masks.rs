@@ -9,17 +9,17 @@ use rpds::RedBlackTreeMapSync;
 use super::counts::CountsId;
 use super::layout::ElementPrefix;
 
-/// The state of the elements as of one read version. Cheap to clone.
+/// The masks and block counts of all collections, as of one snapshot of the engine. Cheap to clone.
 #[derive(Clone, Default)]
 pub(crate) struct ElementState {
-    /// Whether some elements still await their [migration](crate::disk::migration::elements). The [reset index](super::layout) is
-    /// then incomplete.
+    /// Whether some elements still await their [migration](crate::disk::migration::elements). The [reset index](super::layout), which
+    /// lists the elements for which a bulk delete must leave resets, is then incomplete.
     pub(crate) is_migrating: bool,
     masks: RedBlackTreeMapSync<ElementPrefix, KeyMasks>,
     pub(super) counts: RedBlackTreeMapSync<CountsId, Arc<BlockCounts>>,
 }
 
-/// The masks of a key's bulk deletes whose records are not rewritten yet, each with the id of its GC pass. Cheap to clone.
+/// The masks of those bulk deletes of a key whose GC pass has not finished, each with the id of that pass. Cheap to clone.
 #[derive(Clone, Default)]
 pub(super) struct KeyMasks(Option<Arc<BTreeMap<u64, Arc<DeleteMask>>>>);
 

@@ -123,7 +123,7 @@ fn get(reader: &TreeReader, version: &ReadVersion, prefix: &ElementPrefix, store
     }
 }
 
-/// Reads the elements of one key. Holds the read version, because the engine would otherwise drop records that an iterator still needs.
+/// Reads the elements of one key. Holds a snapshot of the engine, which would otherwise drop records that an iterator still needs.
 pub(super) struct ElementWalk {
     reader: Arc<TreeReader>,
     version: ReadVersion,

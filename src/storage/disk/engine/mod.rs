@@ -66,7 +66,8 @@ use crate::StorageError;
 use crate::damage::DamageTracker;
 
 const MAX_OPEN_FILES: usize = 256;
-/// The maximum number of ranges in each of `element_gaps` and `hidden_runs`. Each range takes at most 1.2 KB of memory.
+/// The maximum number of ranges in each of the two caches of element ranges that reads skip (`element_gaps` and `hidden_runs`). Each
+/// range takes at most 1.2 KB of memory.
 const MAX_ELEMENT_GAPS: usize = 8_192;
 
 pub(crate) struct Engine {
@@ -126,7 +127,7 @@ pub(crate) struct EngineWrite {
 }
 
 impl EngineWrite {
-    /// Returns the sequence number of the first read version that has the write.
+    /// Returns the sequence number of the engine's first snapshot that includes this write.
     pub(super) fn visible_from(&self) -> SeqNo {
         self.seqno + 1
     }
@@ -146,7 +147,7 @@ impl Engine {
         damage: DamageTracker,
     ) -> Result<Self, StorageError> {
         tables::check(path)?;
-        // Read versions begin above 0, so that 0 never stands for a state.
+        // Sequence numbers begin at 1, so that no snapshot of the engine has the number 0.
         let seqno = SequenceNumberCounter::new(1);
         let tree = config(path, &seqno, options).open().map_err(|error| engine_error(path, error))?;
         seqno.fetch_max(tree.get_highest_persisted_seqno().map_or(0, |highest| highest + 1));
@@ -182,7 +183,7 @@ impl Engine {
         Ok(engine)
     }
 
-    /// The read version after the last write. Call only between writes.
+    /// Returns a read version (a snapshot of the engine) that includes the last write. Call only between writes.
     pub(super) fn now(&self) -> ReadVersion {
         self.versions.now()
     }
@@ -223,7 +224,7 @@ impl Engine {
         drop(self.reader.tree.current_version());
     }
 
-    /// Whether the write buffer should be sealed.
+    /// Whether the write buffer is full, and should be queued for a flush.
     pub(super) fn is_full(&self) -> bool {
         self.buffer().memory_bytes() + self.pointed_bytes.load(Relaxed) >= self.write_buffer_bytes
     }
@@ -253,7 +254,7 @@ impl Engine {
         self.versions.newest_buffer()
     }
 
-    /// Seals the write buffer, to be flushed to a table. The checkpoint must be in the log already.
+    /// Seals the write buffer: makes it immutable, and queues it for a flush to a table. The checkpoint must be in the log already.
     pub(super) fn seal(&self, checkpoint: &Checkpoint) {
         let write = self.begin_write();
         if let Some(usage) = self.files.save() {
@@ -264,13 +265,14 @@ impl Engine {
         self.replace_buffer(Some(checkpoint.position));
     }
 
-    /// Seals the buffer before it is full, if the disk and level 0 have capacity for its flush. Returns whether it sealed the buffer.
+    /// Seals the write buffer (queues it for a flush) before it is full, if the disk and level 0 have capacity for that flush. Returns
+    /// whether it sealed the buffer.
     pub(super) fn seal_if_it_fits(&self, checkpoint: &Checkpoint) -> bool {
         self.compactor.has_capacity_for(&self.buffer()).then(|| self.seal(checkpoint)).is_some()
     }
 
-    /// Seals the buffer in order to free space, unless flushes or compactions are too far behind for [such work](compactor), or the
-    /// disk is too full. Returns whether it sealed the buffer.
+    /// Seals the write buffer (queues it for a flush) in order to free space, unless flushes or compactions are too far behind for
+    /// [such work](compactor), or the disk is too full. Returns whether it sealed the buffer.
     pub(super) fn seal_for_maintenance(&self, checkpoint: &Checkpoint) -> bool {
         self.allows_maintenance().then(|| self.seal(checkpoint)).is_some()
     }
@@ -314,7 +316,8 @@ impl Engine {
         self.reader.tree.pinned_block_index_size()
     }
 
-    /// Returns the path of the file `vN` that will list the tables `ahead` versions after the current one.
+    /// lsm-tree lists its tables in a file `vN`, where N counts the versions of that list. Returns the path of the file that is
+    /// `ahead` versions after the current one.
     #[cfg(all(test, target_os = "linux"))]
     pub(super) fn list_path(&self, ahead: u64) -> std::path::PathBuf {
         let tree = &self.reader.tree;
@@ -373,8 +376,8 @@ impl Engine {
         format::checkpoint::decode(&bytes).map_err(|error| StorageError::damaged("the checkpoint", error))
     }
 
-    /// Reads the [`Ancestry`]. For each incarnation of a node, it has the last ops of that node's earlier incarnations that the node
-    /// had when this incarnation wrote its first op.
+    /// Reads the [`Ancestry`]: for each incarnation, the last ops of the same node's earlier incarnations on which its first op
+    /// depends.
     pub(super) fn ancestry(&self, version: &ReadVersion) -> Result<Ancestry, StorageError> {
         let mut ancestry = Ancestry::new();
         for record in self.range(version, record::ancestry_range()) {

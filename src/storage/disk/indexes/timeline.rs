@@ -11,7 +11,7 @@ const MAX_LAG_MS: u64 = 60_000;
 
 pub(super) struct Timeline {
     now: WallMs,
-    /// The timeline may have dropped the changes up to this time, so it can't answer a query for an earlier time.
+    /// The changes of the key counts up to this time may have been dropped, so a query for an earlier time can't be answered.
     forgotten: WallMs,
     databases: [DatabaseKeys; DATABASES.len()],
 }
@@ -25,11 +25,11 @@ struct DatabaseKeys {
 /// The number of keys over time. Each database has one series for its keys without an expiry, and one for its keys with an expiry.
 #[derive(Default)]
 struct KeySeries {
-    /// The number of keys at the timeline's `now`.
+    /// The number of keys at the time `Timeline::now`.
     keys: i64,
     /// For expiring keys, the sum of their expiry times, from which the mean time to live follows.
     ends: i128,
-    /// By how much `keys` changes in each millisecond.
+    /// The times, in milliseconds, at which keys appear or expire, each with the resulting change of `keys`.
     changes: MomentCounts,
 }
 
@@ -55,7 +55,8 @@ impl Timeline {
         Self { now, forgotten: WallMs(now.0.saturating_sub(MAX_LAG_MS)), databases: Default::default() }
     }
 
-    /// Adds a key that is visible during `span` (`sign` 1), or subtracts it (-1). The order of the calls does not matter.
+    /// Counts a key that is visible during the period `span` (`sign` is 1), or stops counting it (-1). The order of the calls does not
+    /// matter.
     pub(super) fn add(&mut self, database: usize, span: ShownSpan, sign: i64) {
         let keys = &mut self.databases[database];
         let series = if span.has_expiry { &mut keys.expiring } else { &mut keys.lasting };

@@ -102,7 +102,7 @@ impl DiskStorage {
         identity.peer_sessions.iter().map(|(address, bits)| (address.clone(), DatabaseSet(*bits))).collect()
     }
 
-    /// Replaces the [`peer_sessions`](Self::peer_sessions), durably.
+    /// Durably replaces the stored list of [each peer's session databases](Self::peer_sessions).
     pub fn store_peer_sessions(&self, peers: BTreeMap<String, DatabaseSet>) -> Result<(), StorageError> {
         let named = peers.into_iter().filter(|(_, sessions)| !sessions.is_empty());
         let bits = named.map(|(address, sessions)| (address, sessions.0)).collect();

@@ -4,8 +4,8 @@
 //! its snapshot, with their Bloom filters in memory. So clients' writes pause when they have added more than half as many bytes as
 //! the replay has processed. The replay then has at most about twice the work that it began with.
 
-/// Clients' writes pause only when their total size exceeds half of the replayed bytes plus this allowance. So a short burst of
-/// writes is not paused.
+/// During the log replay of a state transfer, clients' writes pause only when their total size exceeds half of the replayed bytes plus
+/// this allowance. So a short burst of writes is not paused.
 const BURST_BYTES: u64 = 64 << 20;
 
 pub(super) struct ReplayPace {

@@ -17,7 +17,8 @@ use crate::read_speed::KEYS_READ_AT_ONCE;
 /// In a key with several values, a value below this size stays in the key's record: another lookup would cost more than rewriting it.
 const MIN_BYTES: usize = 512;
 
-/// The value of the padding record, which is as large as a block of a table.
+/// The value of a dummy record that fills a whole block of a table. It keeps the small records before it from sharing a block with a
+/// large value.
 const PADDING: [u8; 4 << 10] = [0; _];
 
 fn wants_own_record(key: &str, sibling: &Sibling, min_bytes: usize) -> bool {
@@ -78,7 +79,7 @@ impl Engine {
         Ok(())
     }
 
-    /// Writes a key's record, and adds and removes the records of its values.
+    /// Writes a key's record. Also adds and removes the separate records of the values that are stored outside of it.
     fn replace_record(
         &self,
         write: &EngineWrite,
@@ -93,8 +94,8 @@ impl Engine {
         let min_bytes = if is_conflict { MIN_BYTES } else { Value::LARGE_BYTES };
         let stored = siblings.iter().map(|sibling| {
             let dot = sibling.dot;
-            // If the sibling comes without its value, use the stored sibling. The value was out of line when the replica read the
-            // sibling, but may have moved into the key's record since.
+            // If the sibling's value is not loaded, use the stored sibling. The value was stored outside of the key's record when the
+            // replica read the sibling, but may have moved into that record since.
             let source = before.siblings.get(dot).filter(|_| !sibling.value.is_loaded()).unwrap_or(sibling);
             let in_line = if pointers.iter().any(|pointer| pointer.dot == dot) {
                 None
@@ -134,7 +135,7 @@ impl Engine {
         Ok(Value::from_bytes(&bytes))
     }
 
-    /// Decodes a key's record and loads its out-of-line values.
+    /// Decodes a key's record, and loads the values that are stored outside of it.
     pub(crate) fn decode(&self, version: &ReadVersion, key: &str, record: &[u8]) -> Result<Siblings, StorageError> {
         self.with_values(version, key, decode(key, record)?)
     }
@@ -156,7 +157,7 @@ impl Engine {
         whole.collect::<Result<Vec<_>, _>>().map(|whole| stored.siblings.with(whole))
     }
 
-    /// The siblings of a key, without their out-of-line values.
+    /// The siblings of a key, without loading the values that are stored outside of the key's record.
     pub(crate) fn siblings_in_line(&self, version: &ReadVersion, key: &str) -> Result<Siblings, StorageError> {
         Ok(self.key_record(version, key)?.siblings)
     }

@@ -51,7 +51,8 @@ impl Keyspace<'_> {
             let id = StreamId::of_name(&note.name);
             let pending = match consumer {
                 None => Some(decoded(&note.value)?),
-                // The assignment may be outdated: another node may have delivered the entry to another consumer, which now owns it.
+                // The record under this consumer's name may be outdated: another node may have delivered the entry to another
+                // consumer, which now owns it.
                 Some(consumer) => self.pending_entry(at, id)?.filter(|pending| **pending.consumer == *consumer),
             };
             Ok(pending.map(|pending| (id, pending)))
