@@ -15,10 +15,10 @@
 //!
 //! | check | who | rejection |
 //! |---|---|---|
-//! | all peers can read the op | each write whose changes are known | [`OlderPeer`] |
+//! | all peers can read the op | each write; a transaction after it has run | [`OlderPeer`] |
 //! | the node is [writable](Admission::check_writable) | clients | [`Draining`], [`NodeRemoved`], read-only, [`DiskReserveReached`] |
 //! | no commit has failed | committed ops, chunks | read-only |
-//! | the queue has a slot, or the slot can grow | clients and pushes, in separate queues | [`Overloaded`] |
+//! | the queue has capacity for the request and its bytes | clients and pushes, in separate queues | [`Overloaded`] |
 //! | the [disk reserve](DiskReserve) stays free | every request that carries data | [`DiskReserveReached`] |
 //!
 //! A transaction is checked twice: before it runs, and again with the write that it has produced. The owner can't wait between the

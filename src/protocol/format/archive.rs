@@ -19,9 +19,8 @@ const VERSION: u8 = 1;
 
 /// The longest pause between two ops of one `FLUSHDB` or `FLUSHALL`. An op after a longer pause counts as another flush.
 const MAX_FLUSH_PAUSE_MS: u64 = 10_000;
-/// The longest pause between two ops of one `FLUSHALL`, if they delete from different databases only. This is shorter than the limit
-/// for other ops, because two such ops are more likely two separate flushes: within one `FLUSHALL`, an op rarely ends exactly at the
-/// last key of a database.
+/// Replaces [`MAX_FLUSH_PAUSE_MS`] for two ops that have no database in common. They are probably two separate flushes, because the
+/// ops of one `FLUSHALL` usually end in the middle of a database.
 const MAX_PAUSE_BETWEEN_DATABASES_MS: u64 = 1_000;
 
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]

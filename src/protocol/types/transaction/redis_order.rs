@@ -80,7 +80,7 @@ impl RedisOrder {
         }
     }
 
-    /// Sorts `items`, which must have one item for each recorded element, in the order in which they were recorded.
+    /// Sorts `items` into the order in which Redis would return them. Before the call, item N must belong to the Nth recorded element.
     pub fn sort<T: Clone>(self, items: &mut Vec<T>) {
         if let Some(mut keys) = self.keys {
             keys.sort_by_key(|(key, _)| *key);

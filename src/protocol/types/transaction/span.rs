@@ -123,8 +123,8 @@ fn skip(mut elements: Elements<'_>, count: u64) -> Result<Elements<'_>> {
 }
 
 impl Keyspace<'_> {
-    /// Iterates over a range in the order that clients see. To do so, it sorts each run of [ties](super::ties): members whose long
-    /// names share a prefix, so that their addresses don't give their order.
+    /// Iterates over a range in the order that clients see. To do so, it sorts each run of [ties](super::ties): elements whose long
+    /// names share a prefix. The store orders these by a hash, and not by name.
     ///
     /// The range may begin in the middle of such a run only if that run is too large to be sorted. `unsorted` must then be an
     /// element of the run.

@@ -208,8 +208,8 @@ impl Collection {
     }
 
     pub(crate) fn walk<'a>(&self, key: &str, records: &'a dyn KeyStates, range: &NameRange) -> Walk<'a> {
-        // Let the store skip the hidden elements from before the key expired and was written again (its earlier lives). Don't if
-        // data of earlier releases (`legacy`) affects the count: a store can't tell which elements that data hides or shows.
+        // If the key has expired and was written again, its older elements are hidden, and the store can skip them. It must not
+        // skip any if the key has data of earlier releases, because only this module knows which elements that data hides.
         let life = (self.has_earlier_life && self.count.is_some()).then_some(self.since);
         let range = &NameRange { has_tombstones: self.legacy.lies_beneath(), life, ..range.clone() };
         if range.is_by_score() && self.records > 0 {

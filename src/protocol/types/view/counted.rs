@@ -50,8 +50,8 @@ impl CountedAs {
 }
 
 impl BlockCounts {
-    /// Returns the collection type whose block counts include this address. A sorted set counts only the addresses in its score
-    /// index.
+    /// Returns the type of the collection that counts the element record with this name; `None` if no block counts it. A sorted set
+    /// has two records for each element, and counts only the one in its score index.
     pub fn kind_of(address: &Name) -> Option<CollectionType> {
         address.element_type().filter(|kind| address.is_by_score() || *kind != CollectionType::SortedSet)
     }

@@ -72,8 +72,8 @@ fn encode(mut previous: u64, moments: impl IntoIterator<Item = MomentCount>) -> 
     bytes
 }
 
-/// Adds to a block's count for one millisecond. Rewrites only that entry and the next one, which stores its time as a distance from
-/// the entry before it.
+/// Adds `added` to a block, which has one entry with a count for each point in time. Rewrites only the entry for that time and the
+/// next one, which stores its time as a distance from the entry before it.
 fn add_in_block(start: u64, block: &mut Vec<u8>, mut added: MomentCount) {
     let mut reader = BlockReader { previous: start, rest: block };
     let mut previous = start;
