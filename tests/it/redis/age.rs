@@ -4,7 +4,9 @@ use causeway_protocol::causality::NodeId;
 use causeway_storage::{DiskStorage, Storage, StoreIdentity};
 use causeway_testkit::redis::caches::CACHE;
 use causeway_testkit::redis::ordered::{MAJORITY, ORDERED, OrderedNodes, until_named};
-use causeway_testkit::redis::{Client, RedisNode, SHORT_LOG, cluster, expect_everywhere, heal_by_state_transfer};
+use causeway_testkit::redis::{
+    Client, RedisNode, SHORT_LOG, SHORT_LOG_BYTES, cluster, expect_everywhere, heal_by_state_transfer, overfill_log,
+};
 use causeway_testkit::{Api, Cluster, back_up, restore, until, until_reaping_ran};
 use serde_json::{Value, json};
 
@@ -24,12 +26,18 @@ async fn until_stored(cluster: &Cluster, expected: &Value) {
     }
 }
 
-/// No interface shows the packing, so this reads the node's store.
-async fn stop_and_assert_packed(cluster: &mut Cluster, node: usize, key: &str) {
+/// Checks that a node has packed a counter. No interface shows that, so this stops the node and reads its store. The nodes must
+/// have [`SHORT_LOG`]: only a flush keeps the packing, and a node flushes before it trims its log.
+async fn assert_packed(cluster: &mut Cluster, node: usize, key: &str) {
+    overfill_log(cluster.api(node)).await;
+    cluster.api(node).until_trimmed(SHORT_LOG_BYTES).await;
     cluster.nodes.remove(node).terminate().await;
     let identity = StoreIdentity { cluster: "causeway".to_owned(), node: NodeId(node as u32) };
     let (storage, _) = DiskStorage::open(&cluster.launches[node].data_dir(node as u32), &identity).unwrap();
     assert!(storage.snapshot().unwrap().siblings(key).unwrap().is_packed());
+    drop(storage);
+    cluster.put_back(node).await;
+    cluster.until_converged().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -42,8 +50,7 @@ async fn numbers_of_many_starts_stay_exact_through_deletes_transfers_and_backups
     let mut here = Client::connect(ports[0]);
     here.call(&format!("{INCREMENTS}; EXPIRE n 10000; {INCREMENTS}"));
     cluster.until_converged().await;
-    stop_and_assert_packed(&mut cluster, 2, "n").await;
-    cluster.put_back(2).await;
+    assert_packed(&mut cluster, 2, "n").await;
     RedisNode::restored_copy_of(&cluster.launches[0], &[])
         .await
         .client()
@@ -112,7 +119,7 @@ async fn reaping_of_tombstones_reaches_no_watch_subscriber_or_tracker() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn watch_of_an_ordered_counter_does_not_depend_on_how_nodes_pack() {
-    let mut nodes = OrderedNodes::start(&[ORDERED, MAJORITY]).await;
+    let mut nodes = OrderedNodes::start(&[ORDERED, MAJORITY, SHORT_LOG]).await;
     for _ in 0..5 {
         let former = nodes.primary;
         nodes.cluster.api(former).set_draining(true).await;
@@ -123,10 +130,9 @@ async fn watch_of_an_ordered_counter_does_not_depend_on_how_nodes_pack() {
     }
     // A backup stores counter shards unpacked, so a restored node starts with another packing than its peers.
     let restored = (nodes.primary + 1) % 3;
+    assert_packed(&mut nodes.cluster, restored, "n").await;
     let backup = nodes.cluster.directory.path().join("backup");
     back_up(nodes.cluster.launches[nodes.primary].port, &backup);
-    stop_and_assert_packed(&mut nodes.cluster, restored, "n").await;
-    nodes.cluster.put_back(restored).await;
     nodes.cluster.wipe(restored);
     restore(&backup, &nodes.cluster.launches[restored].data_dir(restored as u32), restored as u32).printed();
     nodes.cluster.restart(restored).await;

@@ -37,7 +37,7 @@ use crate::cluster::Cluster;
 use crate::command::{back_up, restore};
 use crate::process::{Launch, Process};
 use crate::tokens::{self, Issued};
-use crate::{free_port, free_ports, send_ok, until};
+use crate::{Api, free_port, free_ports, send_ok, until};
 
 /// The smallest size that a log may be limited to, which [`heal_by_state_transfer`] exceeds.
 pub const SHORT_LOG_BYTES: u64 = 4 << 20;
@@ -171,16 +171,21 @@ pub async fn until_sessions_are_protected(cluster: &Cluster) {
 
 /// Ends the partition of node 2 after the other nodes have dropped the ops that it lacks. Leaves the key `filler`.
 pub async fn heal_by_state_transfer(cluster: &Cluster) {
-    let filler = "f".repeat(256 << 10);
-    for _ in 0..28 {
-        // Over HTTP, because Raft's log would keep an ordered write for node 2.
-        send_ok(cluster.api(0).patch("?acks=2", &json!({"filler": filler}))).await;
-    }
+    overfill_log(cluster.api(0)).await;
     for node in &cluster.nodes[..2] {
         node.api.until_trimmed(SHORT_LOG_BYTES).await;
     }
     cluster.heal();
     cluster.api(2).until_metric("causeway_state_transfer_adoptions_total", |transfers| transfers > 0.0).await;
+}
+
+/// Writes more than [`SHORT_LOG_BYTES`] to one key, and waits until a second node has each write.
+pub async fn overfill_log(node: &Api) {
+    let filler = "f".repeat(256 << 10);
+    for _ in 0..28 {
+        // Over HTTP, because Raft's log would keep an ordered write for a node that is cut off.
+        send_ok(node.patch("?acks=2", &json!({"filler": filler}))).await;
+    }
 }
 
 /// Waits until a write of `later` is newer than all writes of `earlier` so far.
