@@ -3,6 +3,7 @@
 use std::io;
 use std::pin::pin;
 
+use causeway_node::{OrderRefusal, OrderedWrite};
 use causeway_protocol::format::forwarding::{BatchOutcome, BatchReplies, ByteVec};
 use futures_util::FutureExt;
 use tokio::task::coop::unconstrained;
@@ -121,11 +122,7 @@ impl Forwarder {
         if cancellation.has_given_up(socket) {
             return Ok(Attempt::Refused(ABANDONED));
         }
-        let mut opening = pin!(server.node.ordering().open());
-        // Without `unconstrained`, a task that has used up its tokio budget would get `Pending`, as if there were no primary.
-        let at_once = if *was_declined { None } else { unconstrained(&mut opening).now_or_never() };
-        let opened = if let Some(write) = at_once { Ok(write) } else { cancellation.wait_for(opening, socket).await? };
-        let write = match opened {
+        let write = match open(server, socket, cancellation, *was_declined).await? {
             Ok(Ok(write)) => write,
             Ok(Err(refusal)) => return Ok(refused(refusal.into())),
             Err(end) => return Ok(end),
@@ -167,6 +164,23 @@ impl Forwarder {
         (result.replies.bytes, result.replies.errors) = (bytes.into(), errors.into_iter().map(Into::into).collect());
         blocking::after_attempt(server, &mut result, awaited);
         result
+    }
+}
+
+/// Waits until the node has a route for a write, or rejects the write. If the write is cancelled first, returns the
+/// [`Attempt`] that ends it.
+async fn open<'s>(
+    server: &'s ServerState,
+    socket: &mut Socket<'_>,
+    cancellation: &WriteCancellation,
+    was_declined: bool,
+) -> io::Result<Result<Result<OrderedWrite<'s>, OrderRefusal>, Attempt>> {
+    let mut opening = pin!(server.node.ordering().open());
+    // Without `unconstrained`, a task that has used up its tokio budget would get `Pending`, as if there were no primary.
+    let at_once = if was_declined { None } else { unconstrained(&mut opening).now_or_never() };
+    match at_once {
+        Some(opened) => Ok(Ok(opened)),
+        None => cancellation.wait_for(opening, socket).await,
     }
 }
 
