@@ -28,9 +28,10 @@ pub(super) fn renewed_hyperloglog() -> Siblings {
     Siblings::new(vec![sibling(7, string, meta.clone()), sibling(8, Value::Renewal(DataType::String), meta)])
 }
 
-/// Each key is the name of its cause.
+/// Each key is the name that its cause had when the fixture was stored.
 pub(super) fn op_with_causes() -> Op {
-    let entry = |cause| Entry { cause: Some(cause), ..Entry::new(format!("{cause:?}").into(), None, Vec::new()) };
+    let key = |cause| format!("{cause:?}").replace("LastElement", "LastRemoval");
+    let entry = |cause| Entry { cause: Some(cause), ..Entry::new(key(cause).into(), None, Vec::new()) };
     Op::new(
         dot(4, 5, 7),
         Hlc(99),
