@@ -117,12 +117,17 @@ async fn hung_sync_of_a_cache_is_a_stall() {
 #[tokio::test]
 #[ignore = "needs strace"]
 async fn hung_sync_of_the_identity_file_is_a_stall() {
-    let node = node_with_key(&[]).await;
-    let fault = CallFault::inject(&node.process, "", "fsync", HANG).await;
-    // The first write of a collection raises the format of the directory, so the node syncs its identity file.
-    let mut writer = sent(node.port, "HSET hash field value");
-    expect_stall(&node, fault).await;
-    assert_eq!(writer.reply(), 1);
+    let (mut cluster, _) = cluster(&[ACTIVE_ACTIVE]).await;
+    cluster.until_converged().await;
+    let fault = CallFault::inject(&cluster.nodes[0], "", "fsync", HANG).await;
+    // A node stores the cache settings of its peers in its identity file.
+    cluster.launches[1] = with_all(cluster.launches[1].clone(), &[caches::CACHE]);
+    cluster.restart(1).await;
+    let api = cluster.api(0);
+    assert_eq!(api.until_finding_at("disk-stalled", &[0]).await["severity"], "critical");
+    drop(fault);
+    api.until_no_finding("disk-stalled").await;
+    api.set("key", "value").await;
 }
 
 #[tokio::test]
