@@ -10,8 +10,8 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use causeway_protocol::causality::{NodeId, VersionVector};
+use causeway_protocol::format::FormatError;
 use causeway_protocol::format::group::{EntryWrites, GroupEntry, GroupPayload, SharedWrites};
-use causeway_protocol::format::{FormatError, op};
 use causeway_protocol::replica::{Op, View};
 use futures_util::{Stream, TryStreamExt};
 use openraft::RaftSnapshotBuilder;
@@ -52,11 +52,11 @@ async fn deliver(
     let mut lacking = Vec::new();
     let durable = context.durable();
     for entry in entries {
-        if let GroupPayload::Writes(SharedWrites(writes)) = &entry.payload
+        if let GroupPayload::Writes(shared @ SharedWrites(writes)) = &entry.payload
             && lacks_ops(&durable, writes)
         {
-            let shared = writes.clone();
-            lacking.push((writes.primary, compute(writes.size(), move || decode_ops(&shared)).await?));
+            let shared = shared.clone();
+            lacking.push((writes.primary, compute(writes.size(), move || shared.decode_ops()).await?));
         }
     }
     context.host.load(lacking.iter().flat_map(|(_, ops)| ops).cloned().collect()).await;
@@ -100,10 +100,6 @@ pub(crate) async fn apply_rest(context: &GroupContext, entries: Vec<GroupEntry>)
             return;
         }
     }
-}
-
-fn decode_ops(writes: &EntryWrites) -> Result<Vec<Arc<Op>>, FormatError> {
-    writes.ops.iter().map(|bytes| op::decode(bytes).map(Arc::new)).collect()
 }
 
 impl StateMachine {

@@ -249,7 +249,8 @@ pub struct StoredOp {
 impl From<&Append> for StoredOp {
     fn from(Append { position, op, states }: &Append) -> Self {
         let notes = EntryNote::of_op(op.dot, states);
-        Self { position: *position, dot: op.dot, bytes: format::op::encode(op).into(), notes }
+        let bytes = op.shared_encoding.as_deref().cloned().unwrap_or_else(|| format::op::encode(op).into());
+        Self { position: *position, dot: op.dot, bytes, notes }
     }
 }
 

@@ -305,6 +305,7 @@ impl From<OpDto<'_>> for Op {
                 .publication
                 .map(|(at, messages)| Box::new(Publication { at, messages: messages.into_vec() })),
             is_ordered: dto.is_ordered,
+            shared_encoding: None,
         }
     }
 }

@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
+
 use crate::causality::{Dot, Hlc, Parents, WallMs};
 use crate::types::{ElementEntry, Entry, KeyCause, Message, OpSize, Value};
 
@@ -31,6 +33,8 @@ pub struct Op {
     /// Whether a primary made this op for an ordered database. If so, `deps` lists the entries of the writer's version vector even
     /// if they have not changed since its previous op.
     pub is_ordered: bool,
+    /// The encoding of this op, if the Raft log holds it in memory anyway. The store then writes these bytes, and makes no second copy.
+    pub shared_encoding: Option<Box<Bytes>>,
 }
 
 /// The pub/sub messages of an op.
@@ -72,6 +76,7 @@ impl Op {
             request: None,
             publication: None,
             is_ordered: false,
+            shared_encoding: None,
         }
     }
 

@@ -78,6 +78,7 @@ impl Replica {
             request: record,
             publication,
             is_ordered,
+            shared_encoding: None,
         });
         let source = request.map_or(OpSource::CleanUp, |request| OpSource::Client(request, replaces, results));
         self.stage(op, before, source, self.now, effects);

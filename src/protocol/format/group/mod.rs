@@ -15,7 +15,9 @@ use minicbor::encode::{self, Encoder, Write};
 use minicbor::{Decode, Encode};
 
 use super::forwarding::BatchOutcome;
+use super::{FormatError, op};
 use crate::causality::{Dot, NodeId, VersionVector};
+use crate::replica::Op;
 
 /// When a call or a journal record is encoded, an op that is longer than this is shared instead of copied.
 const MAX_COPIED_BYTES: usize = 64 << 10;
@@ -113,7 +115,7 @@ pub struct EntryWrites {
     /// The ops whose effects the batches could read when the primary ran them.
     #[n(1)]
     pub vector: VersionVector,
-    /// The ops of the batches, each in the format of [`op`](super::op).
+    /// The ops of the batches, each in the format of [`op`].
     #[n(2)]
     pub ops: Vec<ByteVec>,
     #[n(3)]
@@ -139,6 +141,22 @@ impl EntryWrites {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SharedWrites(pub Arc<EntryWrites>);
 
+impl SharedWrites {
+    /// Decodes the ops. A long op keeps its encoding, which it shares with this entry.
+    pub fn decode_ops(&self) -> Result<Vec<Arc<Op>>, FormatError> {
+        let decode = |(index, bytes): (usize, &ByteVec)| {
+            let shared_encoding = (bytes.len() > Op::LONG_ENCODING_BYTES).then(|| Box::new(self.share_op(index)));
+            Ok(Arc::new(Op { shared_encoding, ..op::decode(bytes)? }))
+        };
+        self.0.ops.iter().enumerate().map(decode).collect()
+    }
+
+    /// Returns the encoding of one op without a copy. The result keeps the whole entry in memory.
+    fn share_op(&self, index: usize) -> Bytes {
+        Bytes::from_owner(OpInEntry { writes: self.0.clone(), index })
+    }
+}
+
 impl fmt::Display for SharedWrites {
     fn fmt(&self, to: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(to, "{} ops and {} outcomes", self.0.ops.len(), self.0.outcomes.len())
@@ -161,9 +179,9 @@ impl<'b, C> Decode<'b, C> for SharedWrites {
 fn long_ops(entries: &[GroupEntry]) -> Vec<Bytes> {
     let mut long = Vec::new();
     for entry in entries {
-        let GroupPayload::Writes(SharedWrites(writes)) = &entry.payload else { continue };
-        let indexes = (0..writes.ops.len()).filter(|index| writes.ops[*index].len() > MAX_COPIED_BYTES);
-        long.extend(indexes.map(|index| Bytes::from_owner(OpInEntry { writes: writes.clone(), index })));
+        let GroupPayload::Writes(writes) = &entry.payload else { continue };
+        let indexes = (0..writes.0.ops.len()).filter(|index| writes.0.ops[*index].len() > MAX_COPIED_BYTES);
+        long.extend(indexes.map(|index| writes.share_op(index)));
     }
     long
 }

@@ -50,6 +50,7 @@ pub(super) fn op() -> Op {
         request: None,
         publication: None,
         is_ordered: false,
+        shared_encoding: None,
     }
 }
 

@@ -5,7 +5,11 @@ use std::sync::Arc;
 
 use causeway_protocol::format::group::journal::{JournalRecord, decode, encode};
 use causeway_protocol::format::group::{EntryWrites, GroupEntry, GroupEntryId, GroupPayload, SharedWrites};
+use causeway_protocol::format::op;
+use causeway_protocol::replica::Op;
+use causeway_protocol::types::Entry;
 
+use super::examples::plain_op;
 use super::examples_of_protocol_6::journal_record;
 
 fn record(term: u64, indexes: Range<u64>) -> Vec<u8> {
@@ -28,6 +32,21 @@ fn record_shares_only_long_ops() {
     let is_shared = |op: &[u8]| pieces.iter().any(|piece| std::ptr::eq(op, &piece[..]));
     assert_eq!(Vec::from_iter(writes.ops.iter().map(|op| is_shared(op))), [true, false, true]);
     assert_eq!(decode(&pieces.concat()).unwrap(), record);
+}
+
+#[test]
+fn only_a_long_op_shares_its_encoding_with_its_entry() {
+    let encoded = |bytes: usize| {
+        let entry = Entry::new("key".into(), Some("v".repeat(bytes).as_str().into()), Vec::new());
+        op::encode(&Op { entries: vec![entry], ..plain_op() })
+    };
+    let longest_copied = Op::LONG_ENCODING_BYTES - (encoded(1 << 20).len() - (1 << 20));
+    let ops = vec![encoded(longest_copied).into(), encoded(longest_copied + 1).into()];
+    let writes = SharedWrites(Arc::new(EntryWrites { ops, ..EntryWrites::default() }));
+    let decoded = writes.decode_ops().unwrap();
+    assert!(decoded[0].shared_encoding.is_none());
+    let shared = decoded[1].shared_encoding.as_deref().unwrap();
+    assert!(std::ptr::eq(&shared[..], &writes.0.ops[1][..]) && *shared == op::encode(&decoded[1]));
 }
 
 #[test]
