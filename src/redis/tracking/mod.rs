@@ -1,7 +1,7 @@
 //! `CLIENT TRACKING`: tells a client when its copies of keys are out of date. `docs/redis/caches.md` describes it for users.
 //!
 //! The [`table`] knows which connection has read which key. The node reports each change of a key, whichever node or port has
-//! written it, and the table passes the change to the [`Tracker`](tracker::Tracker) of each reader. The tracker makes a
+//! written it, and the table passes the change to the [`Tracker`] of each reader. The tracker makes a
 //! [notice](crate::clients::notices) for its own connection, or for the one to which it redirects. If that other connection has
 //! a different token than the reader, each notice invalidates all keys instead of naming any.
 //!

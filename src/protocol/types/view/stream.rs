@@ -9,7 +9,7 @@ use crate::types::record::{
     StreamId, StreamState, decode_note, merged_note, name_hash, write_msgpack,
 };
 
-/// Returns the value of a stream's entry or [note](Name::is_note) (a metadata record) from its shown siblings.
+/// Returns the value of a stream's entry or [note](crate::types::Name::is_note) (a metadata record) from its shown siblings.
 pub(super) fn value<'a>(name: &[u8], shown: impl Iterator<Item = &'a Sibling>) -> Option<CompactBytes> {
     let mut shown = Vec::from_iter(shown);
     shown.sort_unstable_by_key(|sibling| sibling.age());
