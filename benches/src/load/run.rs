@@ -38,10 +38,6 @@ impl Outcome {
         self.latencies_ms.len() as u64
     }
 
-    pub(crate) fn mean_ms(&self) -> f64 {
-        self.latencies_ms.iter().sum::<f64>() / self.requests() as f64
-    }
-
     pub(crate) fn per_second(&self) -> f64 {
         self.requests() as f64 / self.seconds
     }

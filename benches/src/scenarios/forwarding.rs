@@ -102,7 +102,8 @@ impl Comparison<'_> {
             load.run(clients, Pace::For(self.time / 10));
             let outcome = load.measure(clients, self.time, row);
             if let Some(round_trip_ms) = self.round_trip_ms {
-                row.add("round trips", outcome.mean_ms() / round_trip_ms);
+                let mean_ms = outcome.latencies_ms.iter().sum::<f64>() / outcome.requests() as f64;
+                row.add("round trips", mean_ms / round_trip_ms);
             }
             self.bench.settle(&load.target);
         });

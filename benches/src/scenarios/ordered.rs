@@ -7,7 +7,9 @@ use super::cloud_disk::{SYNC_DELAY, slow_disk};
 use super::forwarding::{DELAY, ORDERED, round_trip_ms};
 use crate::bench::Bench;
 use crate::load::{Pace, Request, Shape, Workload};
+use crate::report::median;
 use crate::servers::{NODES, ReplicatedValkey, RespCluster};
+use crate::waiting::total_cpu_time;
 
 pub(super) fn run(bench: &Bench) {
     let shape = Shape::of(bench.size(100_000, 2_000));
@@ -32,18 +34,15 @@ fn on_slow_disks(bench: &Bench, shape: Shape) {
         ("SET", set(shape), 192),
         ("SET", set(shape), 3),
     ] {
-        bench.side_by_side(&format!("{name} by {clients} clients, {disks}"), clients, &systems.loads(&command));
+        compare(bench, &format!("{name} by {clients} clients, {disks}"), clients, &systems.loads(&command), None);
     }
 }
 
 fn on_local_disks(bench: &Bench, shape: Shape) {
     let systems = Systems::start(bench, shape, &[], Duration::ZERO);
     for clients in [48, 192] {
-        bench.side_by_side(
-            &format!("SET by {clients} clients, on the local disk"),
-            clients,
-            &systems.loads(&set(shape)),
-        );
+        let case = format!("SET by {clients} clients, on the local disk");
+        compare(bench, &case, clients, &systems.loads(&set(shape)), None);
     }
 }
 
@@ -58,13 +57,26 @@ fn at_distant_sites(bench: &Bench, shape: Shape) {
             load.target = nodes.at((nodes.primary() + after_primary) % NODES);
         }
         let case = format!("SET by {CLIENTS} clients at {place}, with round trips of {:?}", 2 * DELAY);
-        bench.compare(&case, loads.iter().map(|load| (load.target.name, load)), |load, row| {
-            load.run(CLIENTS, Pace::For(bench.round_time() / 10));
-            let outcome = load.measure(CLIENTS, bench.round_time(), row);
-            row.add("round trips", outcome.mean_ms() / round_trip_ms);
-            bench.settle(&load.target);
-        });
+        compare(bench, &case, CLIENTS, &loads, Some(round_trip_ms));
     }
+}
+
+fn compare(bench: &Bench, case: &str, clients: usize, loads: &[Workload], round_trip_ms: Option<f64>) {
+    let time = bench.round_time();
+    bench.compare(case, loads.iter().map(|load| (load.target.name, load)), |load, row| {
+        load.run(clients, Pace::For(time / 10));
+        let cpu_before = total_cpu_time(&load.target.processes);
+        let outcome = load.run(clients, Pace::For(time));
+        // When the load ends, Valkey answers the last `WAITAOF` up to a second late. That wait would lower its rate, so the rate
+        // leaves out the request that each client has in flight at the end.
+        row.add("ops/s", (outcome.requests() - clients as u64) as f64 / time.as_secs_f64());
+        row.add_quantiles("", &outcome.latencies_ms);
+        row.add_cpu_time(total_cpu_time(&load.target.processes) - cpu_before, outcome.requests());
+        if let Some(round_trip_ms) = round_trip_ms {
+            row.add("p50 in round trips", median(&outcome.latencies_ms).unwrap() / round_trip_ms);
+        }
+        bench.settle(&load.target);
+    });
 }
 
 struct Systems {
