@@ -8,12 +8,10 @@ mod signals;
 
 use std::io;
 use std::net::SocketAddr;
-use std::num::NonZero;
 use std::panic::resume_unwind;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::Arc;
-use std::thread::available_parallelism;
 use std::time::Duration;
 
 use causeway_cli::config::{self, Config, ConfigProblem, ConfigSources, ConfigWatch, LogStyle};
@@ -184,8 +182,8 @@ async fn start_and_stop(
     let roles = running.handle.roles().report().takes_part().then(start_role_thread).transpose()?;
     let options = SenderOptions { keys: keys.clone(), tls: tls.clone(), ..sender_options(&config, roles.as_ref()) };
     let (stop, _) = watch::channel(false);
-    let workers =
-        Workers::start("serve", available_parallelism().map_or(1, NonZero::get), causeway_node::deliver_replies);
+    // The runtime has one thread for each processor, unless `TOKIO_WORKER_THREADS` gives another number.
+    let workers = Workers::start("serve", Handle::current().metrics().num_workers(), causeway_node::deliver_replies);
     let workers = Arc::new(workers.map_err(system("can't start the threads that serve"))?);
     metrics::process::register(&registry, workers.runtimes().chain([Handle::current()]).collect());
     let guard = PeerGuard::new(keys, getrandom::u64()?, &registry);

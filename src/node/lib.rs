@@ -21,11 +21,11 @@
 //! | [`service`] | health, draining, roles, ordered writes |
 //! | [`owner`] | the owner, the committer, and their threads |
 //! | [`handle`] | [`NodeHandle`], transactions, backups |
-//! | [`workers`] | expiry, tombstones, eviction |
+//! | [`workers`] | expiry, tombstones, eviction, deferred syncs |
 //! | [`mod@start`] | builds all of these |
 //!
 //! Promises: a write is acknowledged only when it is durable; the published view never runs ahead of the disk, except in
-//! [`caches`]; there are limits on what waits ([`AdmissionLimit`]) and on how full writes make the disk ([`DiskReserveReached`]).
+//! [`caches`] and for ops that the Raft journal has; there are limits on what waits ([`AdmissionLimit`]) and on how full writes make the disk ([`DiskReserveReached`]).
 //! This crate must not know HTTP, sockets or telemetry.
 
 mod admission;
@@ -50,7 +50,7 @@ pub use caches::{CacheFull, Caches};
 pub use causeway_consensus::{ConsensusGroup, Proposal, RunMode};
 pub use causeway_protocol::format::role::{ClientAddress, OrderedSettings, SentinelDemand};
 pub use causeway_protocol::roles::{Directory, ListedPeer};
-pub use channels::replies::deliver_replies;
+pub use channels::replies::{ReplyBatches, ReplySender, deliver_replies};
 pub use channels::views::{ContextNotReached, OriginGap, Views};
 pub use clock::wall_now;
 pub use events::keyspace_events::KeyspaceEvents;

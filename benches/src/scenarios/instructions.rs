@@ -48,7 +48,7 @@ impl Callgrind {
     }
 
     fn compare(&self, bench: &Bench, targets: &[Target], commands: &[&str], case: &str) {
-        for (dump, command) in (1..).zip(commands) {
+        for (dump, command) in (1..).zip(commands).filter(|_| bench.wants(case)) {
             let rows = targets.iter().map(|target| self.measure(target, command, dump)).collect();
             bench.report.compare(&format!("{} {case}", command.split(' ').next().unwrap()), rows);
         }
@@ -66,6 +66,12 @@ pub(super) fn run(bench: &Bench) {
     let nodes = [launch().with(SESSIONS.0, SESSIONS.1), launch()].map(|launch| block_on(RedisNode::launched(launch)));
     let targets = [redis_target("session database", &nodes[0]), redis_target("local database", &nodes[1])];
     callgrind.compare(bench, &targets, &SESSION_COMMANDS, "of a session");
+    drop(nodes);
+
+    let nodes =
+        ["32", "2"].map(|threads| block_on(RedisNode::launched(launch().with("TOKIO_WORKER_THREADS", threads))));
+    let targets = [redis_target("32 serving threads", &nodes[0]), redis_target("2 serving threads", &nodes[1])];
+    callgrind.compare(bench, &targets, &COMMANDS[..1], "on a larger machine");
     drop(nodes);
 
     // The only shard checks each key as any other shard does.

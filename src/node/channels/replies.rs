@@ -39,20 +39,20 @@ impl Drop for ThreadRegistration {
 }
 
 /// Sends one reply to the task that waits for it.
-pub(crate) struct ReplySender<T> {
+pub struct ReplySender<T> {
     to: oneshot::Sender<T>,
     thread: Option<BatchSender>,
 }
 
 impl<T: Send + 'static> ReplySender<T> {
     /// Returns a sender and a receiver for one reply to a task on the current thread.
-    pub(crate) fn here() -> (Self, oneshot::Receiver<T>) {
+    pub fn here() -> (Self, oneshot::Receiver<T>) {
         let (to, answer) = oneshot::channel();
         (Self { to, thread: THIS_THREAD.with_borrow(Clone::clone) }, answer)
     }
 
     /// Adds the reply to the batch of its thread.
-    pub(crate) fn give(self, answer: T, batches: &mut ReplyBatches) {
+    pub fn give(self, answer: T, batches: &mut ReplyBatches) {
         let Self { to, thread } = self;
         // If the requester has gone, nobody needs the reply.
         let deliver = Box::new(move || drop(to.send(answer)));
@@ -65,7 +65,7 @@ impl<T: Send + 'static> ReplySender<T> {
 
 /// Replies that are not sent yet, in one batch per thread. The owner sends them after all other effects of an input.
 #[derive(Default)]
-pub(crate) struct ReplyBatches {
+pub struct ReplyBatches {
     batches: Vec<(BatchSender, Vec<ReplyCall>)>,
     /// The replies for threads that don't run [`deliver_replies`].
     single: Vec<ReplyCall>,
@@ -80,7 +80,7 @@ impl ReplyBatches {
     }
 
     /// Sends each thread its batch.
-    pub(crate) fn send(&mut self) {
+    pub fn send(&mut self) {
         self.single.drain(..).for_each(|deliver| deliver());
         for (thread, batch) in self.batches.drain(..) {
             if let Err(mpsc::error::SendError(batch)) = thread.send(batch) {

@@ -136,6 +136,9 @@ pub(crate) enum Flag {
     CountsKeys,
     /// A write that only removes or moves data, so the node accepts it when the disk is full. Redis marks other writes `denyoom`.
     AddsNothing,
+    /// Deletes whole keys. It [shares no op](crate::exec::shared_op) with another client's earlier write of its key, so that
+    /// `causeway undo` restores that write's value.
+    DeletesKeys,
     /// A read whose reply clients don't cache, so the node does not [track](crate::tracking) its keys.
     Untracked,
     /// An earlier `CLIENT CACHING` still applies after this command.

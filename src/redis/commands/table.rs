@@ -8,9 +8,9 @@ use causeway_protocol::types::KeyCause;
 
 use super::Access::{Keyless, Open, Read, Script, Update, Write};
 use super::Flag::{
-    AddsNothing, Alone, Begins, ChoosesCaching, Closes, Commits, CountsKeys, Discards, ForSentinel, ForSubscribers,
-    KeepsCaching, LogsOut, NamesProtocol, NotInMulti, NotInScripts, OnlyInMulti, Touches, Unmonitored, Untracked,
-    WaitsForDisks, WaitsForPeers, WaitsForPrimary, Walks,
+    AddsNothing, Alone, Begins, ChoosesCaching, Closes, Commits, CountsKeys, DeletesKeys, Discards, ForSentinel,
+    ForSubscribers, KeepsCaching, LogsOut, NamesProtocol, NotInMulti, NotInScripts, OnlyInMulti, Touches, Unmonitored,
+    Untracked, WaitsForDisks, WaitsForPeers, WaitsForPrimary, Walks,
 };
 use super::Group::{
     Bits, Connection, Counters, Expiry, HyperLogLogs, Keys, Messages, Scans, Scripts, Server, Strings, Transactions,
@@ -48,7 +48,7 @@ const OF_KEYS: &[CommandSpec] = &[
     command(Strings, "getset", 3, Update, OneKey, strings::getset)
         .help("key value", "Writes a value, and returns the old one"),
     command(Strings, "getdel", 2, Update, OneKey, strings::getdel).help("key", "Deletes a value, and returns it")
-        .with(&[AddsNothing]),
+        .with(&[AddsNothing, DeletesKeys]),
     command(Strings, "getex", -2, Update, OneKey, strings::getex)
         .help("key [EX s|PX ms|EXAT s|PXAT ms|PERSIST]", "Returns the value, and changes its expiry")
         .with(&[AddsNothing]),
@@ -95,8 +95,8 @@ const OF_KEYS: &[CommandSpec] = &[
     command(HyperLogLogs, "pfmerge", -2, Update, AllKeys, hyperloglogs::pfmerge)
         .help("newkey [key ...]", "Adds the elements of other HyperLogLogs"),
 
-    command(Keys, "del", -2, Write, AllKeys, keys::del).help("key [key ...]", "Deletes keys").with(&[AddsNothing]),
-    command(Keys, "unlink", -2, Write, AllKeys, keys::del).help("key [key ...]", "Deletes keys").with(&[AddsNothing]),
+    command(Keys, "del", -2, Write, AllKeys, keys::del).help("key [key ...]", "Deletes keys").with(&[AddsNothing, DeletesKeys]),
+    command(Keys, "unlink", -2, Write, AllKeys, keys::del).help("key [key ...]", "Deletes keys").with(&[AddsNothing, DeletesKeys]),
     command(Keys, "exists", -2, Read, AllKeys, keys::exists).help("key [key ...]", "Counts the keys that have a value"),
     command(Keys, "touch", -2, Read, AllKeys, keys::exists).help("key [key ...]", "Counts the keys that have a value")
         .with(&[Touches]),

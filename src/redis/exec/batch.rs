@@ -4,6 +4,7 @@
 use std::ops::Range;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
+use std::time::Instant;
 
 use causeway_node::{KeyReader, RunMode, TransactionOp, TransactionWrite};
 use causeway_protocol::causality::Dot;
@@ -13,7 +14,7 @@ use causeway_protocol::types::{KeyStates, Keyspace, Lookups};
 
 use super::slow_steps::record_if_slow;
 use super::stats::BatchStats;
-use super::step_runner::{StepRunner, StepTime};
+use super::step_runner::{StepRunner, StepTime, TIME_SLICE};
 use crate::clients::session::SharedSession;
 use crate::commands::{CommandSpec, Step};
 use crate::error::{CommandError, ErrorScope, Result, refusal};
@@ -165,17 +166,28 @@ impl CommandBatch {
             None => node.reader()?,
         };
         // A batch on a snapshot must not produce a write. Nothing would store that write, so fail instead of acknowledging it.
-        reader.with_records(|records| self.run(&reader, records, limit))?.map_or(Ok(()), |_| Err(bug()))
+        reader.with_records(|records| self.run(&mut [], &reader, records, limit))?.map_or(Ok(()), |_| Err(bug()))
     }
 
     /// Runs the batch in a transaction of the node, and returns the changes that the owner must stage as an op.
     pub(crate) fn write(&mut self, reader: &KeyReader<'_>) -> Result<TransactionWrite> {
-        let write = reader.with_records(|records| self.run(reader, records, None))?;
+        self.write_with(&mut [], reader)
+    }
+
+    /// Like [`write`](Self::write), but then runs the `later` batches of other clients on the same keyspace, as long as time and
+    /// space allow. Each of them has one step. An error discards the changes of all batches.
+    pub(super) fn write_with(&mut self, later: &mut [Box<Self>], reader: &KeyReader<'_>) -> Result<TransactionWrite> {
+        let write = reader.with_records(|records| self.run(later, reader, records, None))?;
         Ok(write.unwrap_or_else(|| Write::new(Vec::new()).into()))
+    }
+
+    pub(super) fn has_run(&self) -> bool {
+        self.last_step.is_some()
     }
 
     fn run(
         &mut self,
+        later: &mut [Box<Self>],
         reader: &KeyReader<'_>,
         records: &dyn KeyStates,
         read_limit: Option<usize>,
@@ -205,11 +217,16 @@ impl CommandBatch {
             read_limit,
         };
         // On a writer thread, a panic would end the node.
-        let ran = catch_unwind(AssertUnwindSafe(|| runner.steps(&self.steps[..self.range.end])));
+        let ran = catch_unwind(AssertUnwindSafe(|| {
+            let last_step = runner.steps(&self.steps[..self.range.end])?;
+            run_later(&mut runner, later, began).map(|()| last_step)
+        }));
         let finished = self.range.start..runner.next;
         self.permit.record_run(began);
         let ran = ran.unwrap_or_else(|_| Err(bug()));
-        self.last_step = Some(ran.map_err(|error| self.split_at_failure(error, &finished))?);
+        // An error of a later batch is not that of the step after the finished ones.
+        let ran = ran.map_err(|error| if later.is_empty() { self.split_at_failure(error, &finished) } else { error });
+        self.last_step = Some(ran?);
         self.result.finished = finished.len();
 
         let mut write = None;
@@ -294,6 +311,22 @@ impl CommandBatch {
         }
         self.result
     }
+}
+
+/// Runs the batches of other clients on the keyspace of `first`, whose batch `began` at that time.
+fn run_later(first: &mut StepRunner<'_, '_>, later: &mut [Box<CommandBatch>], began: Instant) -> Result<()> {
+    for CommandBatch { steps, range, result, last_step, .. } in later.iter_mut().map(|batch| &mut **batch) {
+        if first.keys.is_full() || first.stats.clock() - began > TIME_SLICE {
+            break;
+        }
+        let mut runner = StepRunner { result, keys: first.keys, stats: first.stats, next: range.start, ..*first };
+        *last_step = Some(runner.steps(&steps[..range.end])?);
+        result.finished = runner.next - range.start;
+        if result.session.is_partly_written() {
+            return Err(RetryReason::Split(None).into());
+        }
+    }
+    Ok(())
 }
 
 pub(crate) fn bug() -> CommandError {

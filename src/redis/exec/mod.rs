@@ -16,7 +16,7 @@ pub(crate) mod batch;
 pub(crate) mod outcome;
 pub(crate) mod plan;
 pub(crate) mod proposed;
-mod shared_op;
+pub(crate) mod shared_op;
 mod slow_steps;
 mod stats;
 mod step_runner;
@@ -240,7 +240,9 @@ impl<'a> Executor<'a> {
     async fn admit_and_run(&mut self, mut batch: Box<CommandBatch>, is_first: bool) -> Result<Box<CommandBatch>> {
         let mut place = self.place(&batch.result.session);
         // If the node rejects writes, it still runs scripts, on a snapshot, because a script might turn out to only read.
+        // The primary does not, because its snapshot may lack committed writes that the client has seen.
         if place == Place::Writer
+            && self.order() != BatchOrder::Proposed
             && !self.has_plain_write()
             && let Err(refusal) = self.server.node.health().check_writable()
         {
@@ -277,8 +279,8 @@ impl<'a> Executor<'a> {
         }
         // A traced batch does not share an op with other clients, because an op can belong to only one trace.
         let may_share =
-            is_first && self.mode.is_none() && self.plan.trace.is_none() && !batch.result.session.needs_own_op();
-        match may_share.then(|| shared_op::joining_key(self.server, self.planned())).flatten() {
+            is_first && self.mode.is_none() && self.plan.trace.is_none() && !self.server.node.health().is_draining();
+        match may_share.then(|| shared_op::joining_key(self.planned(), &batch.result.session)).flatten() {
             Some(key) => shared_op::join(self.server, key, batch).await,
             None => Box::pin(self.write_own_op(batch)).await,
         }
