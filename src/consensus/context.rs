@@ -47,6 +47,8 @@ pub(crate) struct GroupContext {
     pub(crate) awaits_side: watch::Sender<bool>,
     /// Whether this node has relayed a call since the *driver*, the task that makes its decisions about the group, last ran.
     pub(crate) has_relayed: AtomicBool,
+    /// Whether this node may still lack ops that it [showed before a crash](crate::recovery).
+    pub(crate) is_recovering: watch::Sender<bool>,
     is_suspended: AtomicBool,
     replica: watch::Receiver<Arc<View>>,
     random: Mutex<fastrand::Rng>,
@@ -63,6 +65,7 @@ impl GroupContext {
             wake: Notify::new(),
             awaits_side: watch::Sender::new(false),
             has_relayed: AtomicBool::new(false),
+            is_recovering: watch::Sender::new(false),
             is_suspended: AtomicBool::new(true),
             options,
             host,
@@ -95,19 +98,19 @@ impl GroupContext {
     }
 
     /// Returns the replica's view as of its last commit.
-    pub(crate) fn durable(&self) -> Arc<View> {
+    pub(crate) fn replica_view(&self) -> Arc<View> {
         self.replica.borrow().clone()
     }
 
     /// Waits until the replica's view meets `condition`. Never returns if the node stops first.
-    pub(crate) async fn until_durable(&self, condition: impl Fn(&View) -> bool) {
+    pub(crate) async fn until_view(&self, condition: impl Fn(&View) -> bool) {
         if self.replica.clone().wait_for(|view| condition(view)).await.is_err() {
             pending().await
         }
     }
 
     pub(crate) async fn until_has(&self, ops: &VersionVector) {
-        self.until_durable(|view| view.includes(ops)).await;
+        self.until_view(|view| view.includes(ops)).await;
     }
 
     /// Waits until the [synced ops](View::synced_vector) meet `condition`. Meanwhile, asks the host to sync any unsynced ops.
@@ -119,11 +122,22 @@ impl GroupContext {
             }
             holds
         };
-        self.until_durable(holds_or_syncs).await;
+        self.until_view(holds_or_syncs).await;
     }
 
     pub(crate) async fn until_on_disk(&self, ops: &VersionVector) {
-        self.until_synced(|view| view.ancestry.includes(view.synced_vector(), ops)).await;
+        self.until_synced(|view| view.has_synced_all(ops)).await;
+    }
+
+    /// Makes the replica push its ops at once, if a reachable peer may lack some of `ops`. The ops of the group don't count, because
+    /// Raft delivers them.
+    pub(crate) fn hurry_with(&self, ops: &VersionVector) {
+        let view = self.replica_view();
+        let pushed = || ops.entries().filter(|dot| dot.origin.node != NodeId::GROUP);
+        let has = |vector: &VersionVector| pushed().all(|dot| view.ancestry.covers(vector, dot));
+        if view.links.iter().any(|link| link.unreachable_since.is_none() && !link.vector.as_ref().is_some_and(has)) {
+            self.host.hurry();
+        }
     }
 
     /// Sends a request. `address` is the receiver's URL, which is used only if the receiver is not in this node's configured list.

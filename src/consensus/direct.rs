@@ -84,7 +84,7 @@ impl DirectWrites {
         }
         let outcome = self.run_here(context, batch).await;
         context.host.hurry();
-        Some(GroupAnswer::Outcome(context.durable().vector.clone(), outcome))
+        Some(GroupAnswer::Outcome(context.replica_view().vector.clone(), outcome))
     }
 
     /// Runs a batch at the peer `to`, which this node's side has chosen to run writes without a quorum. The future `unwanted`

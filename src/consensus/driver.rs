@@ -73,7 +73,7 @@ impl GroupDriver<'_> {
     async fn tick(&mut self, awake: Duration) {
         let context = &self.group.context;
         self.lifecycle.accept_invitation().await;
-        let durable = context.durable();
+        let durable = context.replica_view();
         let is_removed = durable.agreed_removals.has_this_node();
         if !is_removed {
             self.lifecycle.return_from_removal().await;
@@ -114,8 +114,12 @@ impl GroupDriver<'_> {
             side: self.side_state,
         };
         reports.own.group_state = self.group_state.update(counted, condition, &reports);
+        let is_recovering = self.recover(&mut reports);
         self.update_side(awake, host, &reports);
-        let route = self.group_state.route(reports.own.voter, status.followed, self.side_state);
+        let route = match self.group_state.route(reports.own.voter, status.followed, self.side_state) {
+            WriteRoute::WithoutQuorum(_) if is_recovering => WriteRoute::Wait,
+            route => route,
+        };
         let obstacle = if is_removed { Some(diagnosis::REMOVED.to_owned()) } else { self.lifecycle.obstacle() };
         self.publish_view(route, status, obstacle, rival.as_ref(), &reports);
         self.publish_report(&mut reports);
@@ -125,6 +129,17 @@ impl GroupDriver<'_> {
             self.lifecycle.leave_for_rival().await;
         }
         self.lifecycle.form(&reports).await;
+    }
+
+    /// Advances the [recovery](crate::recovery) after a crash, and returns whether it is still running. Meanwhile this node reports
+    /// that it is searching, so that its side writes nothing without the recovered ops.
+    fn recover(&mut self, reports: &mut VoterReports<'_>) -> bool {
+        self.lifecycle.recover(reports.own.group_state);
+        let is_recovering = *self.group.context.is_recovering.borrow();
+        if is_recovering && reports.own.group_state == GroupState::WithoutQuorum {
+            reports.own.group_state = GroupState::Searching;
+        }
+        is_recovering
     }
 
     fn awaits_answers(&mut self, awake: Duration, durable: &View, reports: &VoterReports<'_>) -> bool {
@@ -141,7 +156,7 @@ impl GroupDriver<'_> {
         // view then includes them all. In the other order, a write could end between the two reads, and be missing from the view.
         let activity =
             OwnActivity { is_idle: self.group.direct.is_idle(), is_receiving_state: host.is_receiving_state };
-        let durable = context.durable();
+        let durable = context.replica_view();
         self.side_state = self.side.update(awake, &durable, activity, reports);
         let awaits = self.side.awaits_last_writes(&durable, reports);
         context.awaits_side.send_if_modified(|before| std::mem::replace(before, awaits) != awaits);
@@ -205,7 +220,7 @@ impl GroupDriver<'_> {
             GroupState::Led | GroupState::Unordered | GroupState::Alone => false,
         };
         reports.own.vector =
-            (has_all && self.lifecycle.may_form()).then(|| self.group.context.durable().vector.clone());
+            (has_all && self.lifecycle.may_form()).then(|| self.group.context.replica_view().vector.clone());
         reports.own.side.clone_from(&self.side.report);
         self.group.report.lock().clone_from(&reports.own);
     }

@@ -48,7 +48,7 @@ impl FollowerProgress {
         let voter = contact.ballot.candidate;
         let is_followed = self.is_current(contact, applied) && applied.is_some_and(|last| last.term == term);
         let has_applied = self.applied.is_fresh(applied);
-        let is_advancing = self.received_ops.is_fresh(state.context.durable().received_ops)
+        let is_advancing = self.received_ops.is_fresh(state.context.replica_view().received_ops)
             || has_applied
             || state.context.host.condition().is_receiving_state
             || state.is_applying.load(Ordering::Relaxed);

@@ -21,6 +21,7 @@ use crate::log::joining;
 use crate::member::RaftMember;
 use crate::options::GroupOptions;
 use crate::proposal::Proposal;
+use crate::recovery::JournalRecovery;
 use crate::reports::PeerNews;
 use crate::view::{GroupView, WriteRoute};
 use crate::{inbound, submission};
@@ -49,6 +50,8 @@ impl ConsensusGroup {
             journal::decode(file).inspect_err(warn).ok()
         });
         let context = Arc::new(GroupContext::new(options, host));
+        // The driver task repeats this when it begins to run. Clients must wait before that, too.
+        JournalRecovery::begin(&context, stored.as_ref());
         let new_voter = VoterId { node: context.options.node, identity: context.random() };
         let group = stored.as_ref().map(|stored| stored.group).filter(|group| *group != journal::NO_GROUP);
         let report = VoterReport {
@@ -57,6 +60,7 @@ impl ConsensusGroup {
             group: group.map(|id| GroupPosition { id, last: None, is_doomed: false }),
             voters: stored.as_ref().map(|stored| stored.applied.members.voters.clone()),
             is_suspended: context.is_suspended(),
+            allows_early_apply: !context.options.needs_majority,
             was_member: journal.is_some(),
             largest_write: context.options.memory_pool.largest_write(),
             ..VoterReport::default()
@@ -87,6 +91,11 @@ impl ConsensusGroup {
     /// peer did not answer. The caller must poll each peer several times a second.
     pub fn hear(&self, link: LinkId, answer: Option<(PeerNews, Duration)>) {
         self.context.peers.lock().hear(link, answer);
+    }
+
+    /// Returns whether this node may still lack ops that it showed before a crash. It must serve no client until it has them again.
+    pub fn is_recovering(&self) -> watch::Receiver<bool> {
+        self.context.is_recovering.subscribe()
     }
 
     pub fn route(&self) -> WriteRoute {

@@ -18,7 +18,7 @@ pub type ReplicaTask = Box<dyn FnOnce(&mut Replica, &dyn KeyStates) + Send>;
 
 /// The node on which the group runs: its replica, its store and its journal file. No method may block.
 pub trait GroupHost: Send + Sync + 'static {
-    /// Returns the views of the replica. They show only durable ops, except for [writes to caches](View::synced).
+    /// Returns the views of the replica. They can show ops that are [not synced yet](View::synced).
     fn views(&self) -> watch::Receiver<Arc<View>>;
 
     /// Starts to sync the visible ops to the disk, and does not wait for the sync.
@@ -35,8 +35,9 @@ pub trait GroupHost: Send + Sync + 'static {
     /// Loads the records that these ops will change, so that the replica need not wait for the disk.
     fn load(&self, ops: Vec<Arc<Op>>) -> BoxFuture<'_, ()>;
 
-    /// Feeds committed ops to the replica. Returns `false` if the disk can't take them at present.
-    fn deliver(&self, primary: NodeId, ops: Vec<Arc<Op>>) -> bool;
+    /// Feeds [committed ops](causeway_protocol::replica::Input::Committed) to the replica. Returns `false` if the disk can't take
+    /// them at present.
+    fn deliver(&self, primary: NodeId, ops: Vec<Arc<Op>>, may_skip_sync: bool) -> bool;
 
     /// Makes the replica push its ops at once, because a write waits until other nodes have them.
     fn hurry(&self);

@@ -27,7 +27,10 @@ pub(crate) async fn answer(member: &RaftMember, call: GroupCall) -> Option<Group
         GroupCall::FetchReplies(id) => Some(GroupAnswer::Outcome(VersionVector::new(), member.state.kept.get(id)?)),
         GroupCall::DropReplies(id) => member.state.kept.take(id).map(|_| GroupAnswer::Accepted),
         GroupCall::Ping => Some(GroupAnswer::Accepted),
-        GroupCall::Propose(bundle) => Some(member.leadership(bundle.term)?.take(bundle).await),
+        GroupCall::Propose(bundle) => {
+            let proposed = member.state.journal.log.lock().vector_before(u64::MAX);
+            Some(member.leadership(bundle.term)?.take(bundle, proposed).await)
+        }
         GroupCall::RunWithoutQuorum(..) | GroupCall::Relay(_) => None,
         // While the disk hangs, decline Raft's calls, or they would pile up in `openraft`.
         _ if member.state.journal.is_hung() => None,
@@ -54,6 +57,9 @@ async fn pre_vote(member: &RaftMember, call: VoteCall) -> Option<GroupAnswer> {
 async fn take_over(member: &RaftMember, HandOverCall { ballot, successor, last }: HandOverCall) -> Option<GroupAnswer> {
     let request_for = |successor| TransferLeaderRequest::new(raft::vote(ballot), successor, last.map(raft::log_id));
     if member.raft.handle_transfer_leader(request_for(successor)).await.ok()?.is_ok() {
+        if last.is_some_and(|last| member.state.journal.log.lock().has(last)) {
+            *member.state.inherited_term.lock() = Some(ballot.term);
+        }
         return Some(GroupAnswer::Accepted);
     }
     // This node is the successor, but can't campaign, because it lacks the primary's last entry. In that case `openraft` keeps the
@@ -96,7 +102,7 @@ async fn append(member: &RaftMember, call: AppendCall) -> Option<GroupAnswer> {
     let mut previous = call.previous;
     let mut passed = 0;
     loop {
-        let ready = count_ready(&context.durable()).max(passed);
+        let ready = count_ready(&context.replica_view()).max(passed);
         let answer = pass(member, &call, previous, &call.entries[passed..ready]).await?;
         let GroupAnswer::Appended(last) = answer else { return Some(answer) };
         (previous, passed) = (last, ready);

@@ -15,8 +15,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use causeway_protocol::format::group::GroupEntry;
 use causeway_protocol::format::group::journal::{self, JournalRecord};
+use causeway_protocol::format::group::{GroupEntry, GroupEntryId};
 use openraft::storage::{IOFlushed, RaftLogStorage};
 use openraft::type_config::alias::{EntryOf, LogIdOf, VoteOf};
 use openraft::{LogState, RaftLogReader};
@@ -25,6 +25,7 @@ use tokio::sync::{Notify, oneshot, watch};
 use tokio::time::{Instant, sleep};
 
 use crate::context::{compute, disk_timeout};
+use crate::early_apply;
 use crate::host::{GroupHost, JournalWrite};
 use crate::log::GroupLog;
 use crate::raft::{self, RaftTypes};
@@ -42,13 +43,22 @@ pub(crate) struct Journal {
     pub(crate) log: Mutex<GroupLog>,
     /// Notifies its subscribers each time entries are appended to `log`.
     pub(crate) appended: watch::Sender<()>,
-    is_rewritten: watch::Sender<bool>,
+    /// What the journal file has on disk; `None` until its first write.
+    written: watch::Sender<Option<WrittenLog>>,
     writer: Mutex<JournalWriterState>,
     has_work: Notify,
 }
 
+#[derive(Clone, Copy)]
+struct WrittenLog {
+    last: Option<GroupEntryId>,
+    recovery_limit: Option<GroupEntryId>,
+}
+
 #[derive(Default)]
 struct JournalWriterState {
+    /// Identifies the batches of this node's clients, while the node may [apply entries early](crate::early_apply).
+    early_sender: Option<u64>,
     /// The callbacks to run after the next write.
     waiting: Vec<WrittenCallback>,
     /// The time after which the write in progress counts as hung.
@@ -61,7 +71,7 @@ impl Journal {
         Self {
             log: Mutex::new(GroupLog::new(stored)),
             appended: watch::Sender::default(),
-            is_rewritten: watch::Sender::new(false),
+            written: watch::Sender::new(None),
             writer: Mutex::default(),
             has_work: Notify::new(),
         }
@@ -70,7 +80,27 @@ impl Journal {
     /// Waits until the journal file has been rewritten for the first time since Raft was started at this node. Only then is the
     /// state that Raft has read at its start known to be durable: the previous process may have died before it synced the file.
     pub(crate) async fn until_rewritten(&self) {
-        let _ = self.is_rewritten.subscribe().wait_for(|is_rewritten| *is_rewritten).await;
+        let _ = self.written.subscribe().wait_for(Option::is_some).await;
+    }
+
+    /// Waits until the journal file has the entry `id`, or a later one.
+    pub(crate) async fn until_written(&self, id: GroupEntryId) {
+        let _ = self.written.subscribe().wait_for(|written| written.is_some_and(|it| it.last >= Some(id))).await;
+    }
+
+    /// Whether this node would [recover](crate::recovery) the committed entry `id` after a crash.
+    pub(crate) fn recovers(&self, id: GroupEntryId) -> bool {
+        self.written.borrow().is_some_and(|written| Some(id) <= written.recovery_limit)
+    }
+
+    /// Sets whether this node may [apply early](crate::early_apply) the entries that the journal file does not have yet. If it may,
+    /// `sender` identifies the batches of its clients.
+    pub(crate) fn allow_early_apply(&self, sender: Option<u64>) {
+        self.writer.lock().early_sender = sender;
+    }
+
+    pub(crate) fn allows_early_apply(&self) -> bool {
+        self.writer.lock().early_sender.is_some()
     }
 
     /// Calls `written` when all changes so far are durable.
@@ -126,23 +156,28 @@ impl Journal {
             }
             self.writer.lock().deadline = None;
             waiting.into_iter().for_each(|written| written());
-            self.is_rewritten.send_if_modified(|is_rewritten| !std::mem::replace(is_rewritten, true));
             self.has_work.notified().await;
         }
     }
 
     async fn write(&self, host: &dyn GroupHost, capacity: &mut usize) -> io::Result<()> {
-        let (begins_file, record) = {
+        let early_sender = self.writer.lock().early_sender;
+        let (begins_file, record, last) = {
             let mut log = self.log.lock();
+            early_sender.into_iter().for_each(|sender| early_apply::raise_limit(&mut log, sender));
             let begins_file = *capacity == 0 || !log.can_continue_file();
-            (begins_file, log.take_record(begins_file))
+            (begins_file, log.take_record(begins_file), log.last())
         };
+        let written = WrittenLog { last, recovery_limit: record.recovery_limit };
         let size = record.entries.iter().map(GroupEntry::size).sum();
         self.writer.lock().deadline.get_or_insert(Instant::now() + disk_timeout(size));
         let pieces = compute(size, move || journal::encode(&record)).await;
         let bytes = pieces.iter().map(Bytes::len).sum();
         *capacity = if begins_file { MAX_GROWTH_BYTES.max(bytes) } else { capacity.saturating_sub(bytes) };
-        host.write_journal(if begins_file { JournalWrite::Replace(pieces) } else { JournalWrite::Append(pieces) }).await
+        let write = if begins_file { JournalWrite::Replace(pieces) } else { JournalWrite::Append(pieces) };
+        host.write_journal(write).await?;
+        self.written.send_replace(Some(written));
+        Ok(())
     }
 }
 

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
+use causeway_protocol::causality::VersionVector;
 use causeway_protocol::format::forwarding::{BatchOutcome, ForwardedBatch};
 use causeway_protocol::format::group::BatchId;
 use causeway_protocol::format::group::calls::{GroupAnswer, ProposalBundle};
@@ -49,9 +50,14 @@ impl Leadership {
         Self { term, is_open, context, jobs, taken, running_bytes }
     }
 
-    pub(crate) async fn take(&self, bundle: ProposalBundle) -> GroupAnswer {
+    /// Starts the batches of a bundle. `proposed` has the ops of the primary's log, which each further entry can read.
+    pub(crate) async fn take(&self, bundle: ProposalBundle, mut proposed: VersionVector) -> GroupAnswer {
         let ProposalBundle { first, settled_before, vector, batches, .. } = bundle;
+        if batches.iter().any(ForwardedBatch::needs_applied_ops) {
+            proposed = VersionVector::new();
+        }
         // Wait for the ops that the clients may have read: a client's write must not run on a state that lacks them.
+        let vector = vector.above(&proposed).collect();
         if timeout(DEPENDENCY_TIMEOUT, self.context.until_has(&vector)).await.is_err()
             || (self.is_full() && !self.has_taken(first))
         {

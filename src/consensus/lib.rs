@@ -22,7 +22,8 @@
 //! 1. The client's node gives the batch an id and a term, and sends it to the primary ([`submission`]).
 //! 2. The primary runs the batch on the tentative entry, and proposes the ops and the outcome ([`leadership`], [`proposer`]).
 //! 3. A member stores the entry only when it has all ops that the batch could read ([`inbound`]).
-//! 4. Each member hands the ops of a committed entry to its replica, and waits until they are durable ([`machine`]).
+//! 4. Each member hands the ops of a committed entry to its replica, and waits until they are visible ([`machine`]). Most
+//!    members don't wait for a second sync ([`early_apply`]), and restore these ops from their journal after a crash ([`recovery`]).
 //! 5. The client's node finds the outcome in that entry. If an entry of a later term comes first, the batch has not run and never
 //!    will, so the node may send the batch again ([`open_batches`]).
 //!
@@ -54,6 +55,7 @@ mod compaction;
 mod context;
 mod direct;
 mod driver;
+mod early_apply;
 mod follower;
 mod group;
 mod host;
@@ -68,9 +70,11 @@ mod open_batches;
 mod options;
 mod outbound;
 mod paths;
+mod pipeline;
 mod proposal;
 mod proposer;
 mod raft;
+mod recovery;
 mod reports;
 mod rules;
 mod state;
@@ -86,5 +90,6 @@ pub use group::ConsensusGroup;
 pub use host::{CallFailure, GroupHost, GroupNetwork, HostCondition, JournalWrite, ReplicaTask, RunMode};
 pub use options::GroupOptions;
 pub use proposal::Proposal;
+pub use recovery::recover_from_retired_journal;
 pub use reports::PeerNews;
 pub use view::{GroupView, LeaderId, WriteRoute};

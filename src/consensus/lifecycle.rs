@@ -14,6 +14,7 @@ use crate::context::CALL_TIMEOUT;
 use crate::group::ConsensusGroup;
 use crate::log::joining;
 use crate::member::{RaftFailure, RaftMember};
+use crate::recovery::JournalRecovery;
 use crate::reports::VoterReports;
 use crate::rules::diagnosis;
 use crate::rules::forming::{self, AwaitedOps, FormingAction};
@@ -26,6 +27,7 @@ pub(crate) struct MemberLifecycle<'a> {
     /// The tasks that run Raft at this node. `None` if the node is in no group, or if its Raft has failed.
     tasks: Option<MemberTasks>,
     failure: Option<RaftFailure>,
+    recovery: JournalRecovery,
     /// The journal that [`Self::give_up_vote`] stored when this node was removed from the cluster. If the removal is undone, Raft
     /// restarts from this journal.
     kept_while_removed: Option<JournalRecord>,
@@ -45,6 +47,7 @@ impl<'a> MemberLifecycle<'a> {
             group,
             tasks: None,
             failure: None,
+            recovery: JournalRecovery::begin(&group.context, stored.as_ref()),
             kept_while_removed: None,
             awaited: None,
             is_outlived: false,
@@ -76,6 +79,12 @@ impl<'a> MemberLifecycle<'a> {
             Some(RaftFailure(error)) => Some(diagnosis::raft_failure(error)),
             None => self.is_outlived.then(|| diagnosis::OUTLIVED.to_owned()),
         }
+    }
+
+    /// Advances the [recovery](crate::recovery) after a crash.
+    pub(crate) fn recover(&mut self, group_state: GroupState) {
+        let applied = self.tasks.as_ref().and_then(|tasks| tasks.member.state.journal.log.lock().applied.last);
+        self.recovery.tick(applied, !matches!(group_state, GroupState::Led | GroupState::Searching));
     }
 
     /// Joins the Raft group from which this node has received a call.
@@ -122,7 +131,7 @@ impl<'a> MemberLifecycle<'a> {
         match action {
             _ if self.is_outlived => {}
             FormingAction::Leave => self.leave_doomed(false).await,
-            _ if !context.durable().includes(&awaited.vector) => self.awaited = Some(awaited),
+            _ if !context.replica_view().includes(&awaited.vector) => self.awaited = Some(awaited),
             FormingAction::ApplyRestAndLeave => self.leave_doomed(true).await,
             FormingAction::Found => {
                 tracing::info!("this node founds a group for the ordered databases");
@@ -203,6 +212,20 @@ impl<'a> MemberLifecycle<'a> {
             let rest = tasks.stop().await.entries;
             if applies_rest {
                 machine::apply_rest(&self.group.context, rest).await;
+            }
+        }
+        // The journal may have the only durable copy of the ops that were applied early.
+        let context = &self.group.context;
+        let is_synced = async {
+            self.recovery.finish().await;
+            context.until_on_disk(&context.host.readable()).await;
+        };
+        tokio::select! {
+            biased;
+            () = is_synced => {}
+            () = context.until_view(|view| view.read_only) => {
+                self.group.member.send_replace(None);
+                return self.fail(RaftFailure("the store can't sync the journal's last writes".to_owned()));
             }
         }
         self.become_voter_of(&without_group(self.new_voter())).await;

@@ -1,13 +1,13 @@
 //! A member's Raft state in memory, and which part of it the [journal](crate::journal) lacks.
 //!
 //! ```text
-//!   purged         snapshot      applied           last
-//! ----|---------------|-------------|----------------|
-//!     '------------------ entries -------------------'
-//!                                   '-- a new file --'
+//!   purged       snapshot     synced     applied       last
+//! ----|-------------|-----------|-----------|------------|
+//!     '-------------------- entries ---------------------'
+//!                               '------ a new file ------'
 //! ```
 //!
-//! The store has the ops of the applied entries, so a new journal file omits these entries. They stay in memory for a while, so
+//! The store has the ops of the *synced* entries on disk, so a new journal file omits these entries. They stay in memory for a while, so
 //! that a lagging follower can get them instead of a snapshot. Entries are better, because they contain the outcomes of the batches
 //! that the follower's clients are waiting for, and a snapshot does not.
 //!
@@ -20,10 +20,12 @@ use std::io;
 use std::ops::Range;
 use std::sync::Arc;
 
+use causeway_protocol::causality::VersionVector;
 use causeway_protocol::format::group::journal::JournalRecord;
 use causeway_protocol::format::group::{
     Ballot, EntryWrites, GroupEntry, GroupEntryId, GroupPayload, GroupSnapshot, SharedWrites, VoterId,
 };
+use causeway_protocol::replica::View;
 
 /// A node accepts no more entries while its unapplied entries have this many bytes.
 pub(crate) const MAX_UNAPPLIED_BYTES: usize = 8 << 20;
@@ -34,6 +36,10 @@ pub(crate) struct GroupLog {
     pub(crate) inviter: VoterId,
     pub(crate) ballot: Option<Ballot>,
     pub(crate) applied: GroupSnapshot,
+    /// The applied entries whose ops the store has synced. The journal records these as applied.
+    pub(crate) synced: GroupSnapshot,
+    /// See [`JournalRecord::recovery_limit`]. This is the limit for the next record.
+    pub(crate) recovery_limit: Option<GroupEntryId>,
     /// The snapshot that a follower gets if it lacks purged entries.
     pub(crate) snapshot: GroupSnapshot,
     pub(crate) purged: Option<GroupEntryId>,
@@ -61,11 +67,24 @@ pub(crate) fn next_index(id: Option<GroupEntryId>) -> u64 {
 /// Returns the initial journal of a node that joins a group: it has no vote and no entries yet.
 pub(crate) fn joining(group: u64, own: VoterId, inviter: VoterId) -> JournalRecord {
     let applied = GroupSnapshot::default();
-    JournalRecord { group, own, inviter, ballot: None, applied, first: 0, entries: Vec::new() }
+    JournalRecord { group, own, inviter, ballot: None, applied, first: 0, entries: Vec::new(), recovery_limit: None }
+}
+
+/// Makes a snapshot include the entry that follows its last one.
+pub(crate) fn advance(snapshot: &mut GroupSnapshot, entry: &GroupEntry) {
+    snapshot.last = Some(entry.id);
+    match &entry.payload {
+        GroupPayload::Blank => {}
+        GroupPayload::Writes(SharedWrites(writes)) => snapshot.vector = writes.vector_after(),
+        GroupPayload::Members(members) => {
+            (snapshot.members, snapshot.members_since) = (members.clone(), Some(entry.id))
+        }
+    }
 }
 
 impl GroupLog {
-    pub(crate) fn new(JournalRecord { group, own, inviter, ballot, applied, entries, .. }: JournalRecord) -> Self {
+    pub(crate) fn new(stored: JournalRecord) -> Self {
+        let JournalRecord { group, own, inviter, ballot, applied, entries, recovery_limit, .. } = stored;
         let mut entries = VecDeque::from(entries);
         let purged = if entries.iter().any(|entry| Some(entry.id) == applied.last) {
             entries.pop_front().map(|first| first.id)
@@ -81,7 +100,9 @@ impl GroupLog {
             own,
             inviter,
             ballot,
+            synced: applied.clone(),
             applied,
+            recovery_limit,
             snapshot,
             purged,
             entries,
@@ -109,8 +130,23 @@ impl GroupLog {
         self.offsets.back().zip(self.entries.back()).map_or(0, |(offset, last)| offset + last.size())
     }
 
+    /// Returns the total size of the entries after `id`.
+    pub(crate) fn bytes_after(&self, id: Option<GroupEntryId>) -> usize {
+        self.offsets.get(self.place(next_index(id))).map_or(0, |first| self.end_offset() - first)
+    }
+
     pub(crate) fn unapplied_bytes(&self) -> usize {
-        self.offsets.get(self.place(next_index(self.applied.last))).map_or(0, |first| self.end_offset() - first)
+        self.bytes_after(self.applied.last)
+    }
+
+    /// Advances [`synced`](Self::synced) over the applied entries whose ops are on the disk, according to the replica's view.
+    pub(crate) fn record_synced(&mut self, view: &View) {
+        if view.has_synced_all(&self.applied.vector) {
+            return self.synced.clone_from(&self.applied);
+        }
+        let is_synced = |entry: &&GroupEntry| entry.writes().is_none_or(|it| view.has_synced_all(&it.vector_after()));
+        let places = self.place(next_index(self.synced.last))..self.place(next_index(self.applied.last));
+        self.entries.range(places).take_while(is_synced).for_each(|entry| advance(&mut self.synced, entry));
     }
 
     pub(crate) fn get(&self, id: GroupEntryId) -> Option<&GroupEntry> {
@@ -125,6 +161,11 @@ impl GroupLog {
     /// Finds the last entry before `index` that carries writes, and returns these writes.
     pub(crate) fn writes_before(&self, index: u64) -> Option<&EntryWrites> {
         self.range(0..index).rev().find_map(GroupEntry::writes)
+    }
+
+    /// Returns the ops of the entries before `index`, and their dependencies. Returns none if these entries are purged.
+    pub(crate) fn vector_before(&self, index: u64) -> VersionVector {
+        self.writes_before(index).map(EntryWrites::vector_after).unwrap_or_default()
     }
 
     pub(crate) fn append(&mut self, entry: GroupEntry) -> io::Result<()> {
@@ -144,6 +185,9 @@ impl GroupLog {
         self.entries.truncate(self.place(next_index(last)));
         self.offsets.truncate(self.entries.len());
         self.written_before = self.written_before.min(next_index(last));
+        if next_index(last) < next_index(self.recovery_limit) {
+            self.recovery_limit = last;
+        }
         Ok(())
     }
 
@@ -154,11 +198,11 @@ impl GroupLog {
         self.purged = self.purged.max(Some(through));
     }
 
-    /// Drops the ops of the oldest applied entries, until the applied entries that still have their ops take at most `max_bytes`.
+    /// Drops the ops of the oldest synced entries, until the synced entries that still have their ops take at most `max_bytes`.
     pub(crate) fn drop_old_ops(&mut self, max_bytes: usize) {
-        let applied_end = self.end_offset() - self.unapplied_bytes();
-        for place in self.place(self.has_ops_from)..self.place(next_index(self.applied.last)) {
-            if applied_end - self.offsets[place] <= max_bytes {
+        let synced_end = self.end_offset() - self.bytes_after(self.synced.last);
+        for place in self.place(self.has_ops_from)..self.place(next_index(self.synced.last)) {
+            if synced_end - self.offsets[place] <= max_bytes {
                 return;
             }
             let entry = &mut self.entries[place];
@@ -181,10 +225,11 @@ impl GroupLog {
     /// Returns the next record to write to the journal file, and marks the record's entries as written. Set `begins_file` if the
     /// record will be the first of a new file.
     pub(crate) fn take_record(&mut self, begins_file: bool) -> JournalRecord {
-        let first = if begins_file { next_index(self.applied.last) } else { self.written_before };
+        let first = if begins_file { next_index(self.synced.last) } else { self.written_before };
         self.written_before = next_index(self.last()).max(first);
         let Self { group, own, inviter, ballot, .. } = *self;
         let entries = self.range(first..u64::MAX).cloned().collect();
-        JournalRecord { group, own, inviter, ballot, applied: self.applied.clone(), first, entries }
+        let recovery_limit = self.recovery_limit.filter(|limit| Some(*limit) > self.synced.last);
+        JournalRecord { group, own, inviter, ballot, applied: self.synced.clone(), first, entries, recovery_limit }
     }
 }

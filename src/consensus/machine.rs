@@ -1,7 +1,7 @@
 //! Raft's state machine: passes the ops of committed entries to the replica, and then the outcomes to the waiting clients.
 //!
-//! An entry is *applied* when its ops, and all ops that its batches could read, are durable and visible on this node. Pushes may
-//! have brought these ops earlier. A snapshot contains no ops: [`inbound`](crate::inbound) accepts it only when the replica has
+//! An entry is *applied* when its ops, and all ops that its batches could read, are visible on this node. They are synced by then,
+//! unless the node [applies the entry early](crate::early_apply). Pushes may have brought these ops earlier. A snapshot contains no ops: [`inbound`](crate::inbound) accepts it only when the replica has
 //! all ops of its version vector.
 
 use std::io;
@@ -20,13 +20,17 @@ use openraft::type_config::alias::{LogIdOf, SnapshotMetaOf, StoredMembershipOf};
 use tokio::time::{Instant, timeout};
 
 use crate::context::{GroupContext, compute, disk_timeout};
-use crate::log::{contradiction, next_index};
+use crate::early_apply::MAX_UNSYNCED_BYTES;
+use crate::log::{advance, contradiction, next_index};
 use crate::raft::{self, RaftSnapshot, RaftTypes};
 use crate::state::MemberState;
 
 /// Committed ops are delivered again if the replica has not applied them within this time. The replica may have dropped them, or
 /// have had no capacity for them.
 const REDELIVERY: Duration = Duration::from_millis(500);
+/// Other voters can commit an entry before this node's journal has it. The node waits this long for its journal, so that it can
+/// apply the entry early. After that, it syncs the ops in its store instead.
+const JOURNAL_WAIT: Duration = Duration::from_millis(20);
 
 #[derive(Clone)]
 pub(crate) struct StateMachine(pub(crate) Arc<MemberState>);
@@ -36,6 +40,7 @@ pub(crate) struct StateMachine(pub(crate) Arc<MemberState>);
 async fn deliver(
     context: &GroupContext,
     entries: &[GroupEntry],
+    may_skip_sync: bool,
     record_taken: impl Fn(bool),
 ) -> Result<(), FormatError> {
     let Some(last) = entries.iter().rev().find_map(GroupEntry::writes) else { return Ok(()) };
@@ -50,7 +55,7 @@ async fn deliver(
         ));
     }
     let mut lacking = Vec::new();
-    let durable = context.durable();
+    let durable = context.replica_view();
     for entry in entries {
         if let GroupPayload::Writes(shared @ SharedWrites(writes)) = &entry.payload
             && lacks_ops(&durable, writes)
@@ -64,7 +69,7 @@ async fn deliver(
     let _large_reservation = context.options.memory_pool.reserve_for_write(heaviest.unwrap_or(0), 0).await;
     let wanted = last.vector_after();
     loop {
-        record_taken(lacking.iter().all(|(primary, ops)| context.host.deliver(*primary, ops.clone())));
+        record_taken(lacking.iter().all(|(primary, ops)| context.host.deliver(*primary, ops.clone(), may_skip_sync)));
         if timeout(REDELIVERY, context.until_has(&wanted)).await.is_ok() {
             return Ok(());
         }
@@ -77,7 +82,7 @@ async fn deliver(
 /// Returns the encoded size of the largest op that this node still lacks. The caller takes the lock for large work if that op is
 /// large. Skips the entries that this node has proposed, because the batches that produced their large ops already hold that lock.
 fn longest_op_of_peers(context: &GroupContext, entries: &[GroupEntry]) -> Option<usize> {
-    let durable = context.durable();
+    let durable = context.replica_view();
     let of_peers =
         entries.iter().filter_map(GroupEntry::writes).filter(|writes| writes.primary != context.options.node);
     of_peers.filter(|writes| lacks_ops(&durable, writes)).flat_map(|writes| &writes.ops).map(|op| op.len()).max()
@@ -87,35 +92,51 @@ fn lacks_ops(view: &View, writes: &EntryWrites) -> bool {
     writes.last_op.is_some_and(|last| !view.is_visible(last))
 }
 
-/// Applies the remaining entries of a group that [can never have a quorum again](crate::rules::forming), although they may be
-/// uncommitted. Stops at the first entry that does not fit the store: either the store lacks the entry's dependencies, or the store
-/// has ops of the group that the primary had not seen when it computed the entry.
+/// Applies entries that may be uncommitted: those of a group that [can never have a quorum again](crate::rules::forming), or those
+/// that this node must [recover](crate::recovery). Stops at the first entry that does not fit the store: either the store lacks the entry's dependencies, or the store
+/// has ops of the group that are neither in the entry nor among its dependencies.
 pub(crate) async fn apply_rest(context: &GroupContext, entries: Vec<GroupEntry>) {
     for entry in entries {
-        let view = context.durable();
+        let view = context.replica_view();
         let Some(writes) = entry.writes().filter(|writes| !view.includes(&writes.vector_after())) else { continue };
         let of_group = view.vector.entries_of(NodeId::GROUP).collect();
-        let continues = view.includes(&writes.vector) && view.ancestry.includes(&writes.vector, &of_group);
-        if !continues || deliver(context, &[entry], |_| {}).await.is_err() {
+        let continues = view.includes(&writes.vector) && view.ancestry.includes(&writes.vector_after(), &of_group);
+        if !continues || deliver(context, &[entry], false, |_| {}).await.is_err() {
             return;
         }
     }
 }
 
 impl StateMachine {
+    /// Makes the ops of committed entries visible.
+    async fn show(&self, entries: &[GroupEntry]) -> io::Result<()> {
+        let MemberState { context, journal, is_applying, .. } = &*self.0;
+        let Some(last) = entries.last().map(|last| last.id) else { return Ok(()) };
+        let (applied, unsynced_bytes) = {
+            let log = journal.log.lock();
+            (log.applied.last, log.bytes_after(log.synced.last) - log.bytes_after(Some(last)))
+        };
+        // The entries of a new term may have replaced others. The journal must lose those before any node sends their batches again.
+        if applied.is_some_and(|applied| applied.term < last.term) {
+            journal.flush().await?;
+        }
+        let is_small = unsynced_bytes <= MAX_UNSYNCED_BYTES;
+        if is_small && !journal.recovers(last) && journal.allows_early_apply() {
+            let _ = timeout(JOURNAL_WAIT, journal.until_written(last)).await;
+        }
+        let record_taken = |is_taken| is_applying.store(is_taken, Ordering::Relaxed);
+        deliver(context, entries, is_small && journal.recovers(last), record_taken).await.map_err(io::Error::other)?;
+        record_taken(false);
+        Ok(())
+    }
+
     fn record_applied(&self, entry: &GroupEntry) {
         let member = &self.0;
+        let view = member.context.replica_view();
         let mut log = member.journal.log.lock();
         let begins_term = log.applied.last.is_none_or(|last| last.term < entry.id.term);
-        log.applied.last = Some(entry.id);
-        match &entry.payload {
-            GroupPayload::Blank => {}
-            GroupPayload::Writes(SharedWrites(writes)) => log.applied.vector = writes.vector_after(),
-            GroupPayload::Members(members) => {
-                log.applied.members = members.clone();
-                log.applied.members_since = Some(entry.id);
-            }
-        }
+        advance(&mut log.applied, entry);
+        log.record_synced(&view);
         log.drop_old_ops(member.context.options.log_bytes / 4);
         drop(log);
         member.open.record_entry(entry.id.term, entry.writes().map_or(&[], |writes| &writes.outcomes));
@@ -144,19 +165,11 @@ impl RaftStateMachine<RaftTypes> for StateMachine {
         if entries.first().is_some_and(|first| first.id.index != next_index(member.journal.log.lock().applied.last)) {
             return Err(contradiction());
         }
-        // Report progress to the watchdog only for an entry of the current term. An entry of an earlier term may have been
-        // committed long ago, so it does not prove that the group can commit now.
-        let term = member.journal.log.lock().ballot.map(|ballot| ballot.term);
-        if entries.iter().any(|entry| entry.writes().is_some()) && entries.last().map(|last| last.id.term) == term {
-            member.watchdog.record_committed();
-        }
-        let record_taken = |is_taken| member.is_applying.store(is_taken, Ordering::Relaxed);
         tokio::select! {
             biased;
-            delivered = deliver(&member.context, &entries, record_taken) => delivered.map_err(io::Error::other)?,
+            shown = self.show(&entries) => shown?,
             () = member.until_ended() => return Err(io::Error::other("this node has left the group")),
         }
-        record_taken(false);
         entries.iter().for_each(|entry| self.record_applied(entry));
         responders.into_iter().flatten().for_each(|responder| responder.send(()));
         Ok(())
@@ -173,6 +186,7 @@ impl RaftStateMachine<RaftTypes> for StateMachine {
         {
             let mut log = member.journal.log.lock();
             log.applied = snapshot.clone();
+            log.synced = snapshot.clone();
             log.snapshot = snapshot;
         }
         member.journal.flush().await
@@ -189,7 +203,7 @@ impl RaftSnapshotBuilder<RaftTypes> for StateMachine {
 
     async fn build_snapshot(&mut self) -> io::Result<RaftSnapshot> {
         let mut log = self.0.journal.log.lock();
-        log.snapshot = log.applied.clone();
+        log.snapshot = log.synced.clone();
         Ok(raft::raft_snapshot(&log.snapshot))
     }
 }

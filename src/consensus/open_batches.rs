@@ -20,10 +20,21 @@ use tokio::sync::{oneshot, watch};
 
 /// Sends the final outcome of a batch to the waiting client. If the sender is dropped, the batch is *in doubt*: the client can't
 /// know whether it has run.
-pub(crate) type OutcomeSender = oneshot::Sender<(BatchId, LoggedOutcome)>;
+pub(crate) type OutcomeSender = oneshot::Sender<BatchEnd>;
+
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) enum BatchEnd {
+    Logged(BatchId, LoggedOutcome),
+    /// The batch's term has ended, and no committed entry has the batch.
+    Missing,
+    /// This node has determined the outcome without the log.
+    Settled(BatchOutcome),
+}
+
+const IN_DOUBT: BatchEnd = BatchEnd::Settled(BatchOutcome::InDoubt);
 
 pub(crate) struct OpenBatches {
-    sender: u64,
+    pub(crate) sender: u64,
     table: Mutex<BatchTable>,
     /// Notifies its subscribers each time this node resolves all open batches together, for example because a new term has begun.
     pub(crate) cleared: watch::Sender<()>,
@@ -34,6 +45,8 @@ struct BatchTable {
     /// The term of the last applied entry. All open batches were sent for this term.
     term: u64,
     next_number: u64,
+    /// How many batches have got their outcome from the log since the last call of [`OpenBatches::take_answered`].
+    answered: usize,
     open: BTreeMap<u64, OpenBatch>,
 }
 
@@ -61,9 +74,13 @@ impl OpenBatches {
         let numbers = first..table.next_number;
         let is_too_late = table.term != term;
         if is_too_late {
-            self.settle_in(&mut table, numbers, &BatchOutcome::Declined);
+            self.settle_in(&mut table, numbers, &BatchEnd::Settled(BatchOutcome::Declined));
         }
         (!is_too_late).then_some(self.id(first))
+    }
+
+    pub(crate) fn take_answered(&self) -> usize {
+        std::mem::take(&mut self.table.lock().answered)
     }
 
     fn id(&self, number: u64) -> BatchId {
@@ -79,32 +96,32 @@ impl OpenBatches {
     /// Sends `outcome` to the waiting clients of the batches with these numbers, and stops tracking the batches. Use it for an
     /// outcome that the Raft log will not deliver, such as a rejection by the primary. If some ops of a batch are already
     /// committed, its client gets `InDoubt` (the batch may or may not have run) instead.
-    pub(crate) fn settle(&self, numbers: Range<u64>, outcome: &BatchOutcome) {
-        self.settle_in(&mut self.table.lock(), numbers, outcome);
+    pub(crate) fn settle(&self, numbers: Range<u64>, outcome: BatchOutcome) {
+        self.settle_in(&mut self.table.lock(), numbers, &BatchEnd::Settled(outcome));
     }
 
-    fn settle_in(&self, table: &mut BatchTable, numbers: Range<u64>, outcome: &BatchOutcome) {
-        for (number, batch) in table.open.extract_if(numbers, |_, _| true) {
-            let outcome = if batch.is_half_done { BatchOutcome::InDoubt } else { outcome.clone() };
-            let _ = batch.outcome.send((self.id(number), LoggedOutcome::Final(outcome)));
+    fn settle_in(&self, table: &mut BatchTable, numbers: Range<u64>, end: &BatchEnd) {
+        for (_, batch) in table.open.extract_if(numbers, |_, _| true) {
+            let _ = batch.outcome.send(if batch.is_half_done { IN_DOUBT } else { end.clone() });
         }
     }
 
-    fn clear(&self, table: &mut BatchTable, outcome: &BatchOutcome) {
-        self.settle_in(table, 0..u64::MAX, outcome);
+    fn clear(&self, table: &mut BatchTable, end: &BatchEnd) {
+        self.settle_in(table, 0..u64::MAX, end);
         self.cleared.send_replace(());
     }
 
     pub(crate) fn record_entry(&self, term: u64, outcomes: &[(BatchId, LoggedOutcome)]) {
         let mut table = self.table.lock();
         if std::mem::replace(&mut table.term, term) != term {
-            self.clear(&mut table, &BatchOutcome::Declined);
+            self.clear(&mut table, &BatchEnd::Missing);
         }
         for (id, outcome) in outcomes.iter().filter(|(id, _)| id.sender == self.sender) {
             if *outcome == LoggedOutcome::HalfDone {
                 table.open.entry(id.number).and_modify(|batch| batch.is_half_done = true);
             } else if let Some(batch) = table.open.remove(&id.number) {
-                let _ = batch.outcome.send((*id, outcome.clone()));
+                table.answered += 1;
+                let _ = batch.outcome.send(BatchEnd::Logged(*id, outcome.clone()));
             }
         }
     }
@@ -121,12 +138,12 @@ impl OpenBatches {
     pub(crate) fn skip_to(&self, term: u64) {
         let mut table = self.table.lock();
         table.term = term;
-        self.clear(&mut table, &BatchOutcome::InDoubt);
+        self.clear(&mut table, &IN_DOUBT);
     }
 
     /// Resolves all open batches as `InDoubt`: they may or may not have run. Call this when this node can no longer learn their
     /// outcomes from the log.
     pub(crate) fn give_up(&self) {
-        self.clear(&mut self.table.lock(), &BatchOutcome::InDoubt);
+        self.clear(&mut self.table.lock(), &IN_DOUBT);
     }
 }

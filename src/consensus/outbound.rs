@@ -27,7 +27,7 @@ use crate::context::{CALL_TIMEOUT, FRESH, disk_timeout};
 use crate::raft::{self, RaftSnapshot, RaftTypes};
 use crate::state::MemberState;
 
-const MAX_APPENDS_UNDER_WAY: usize = 16;
+const MAX_APPENDS_UNDER_WAY: usize = 32;
 
 /// Pads a vote request and its response to more than an Ethernet frame. So a node can't win an election over links that drop large
 /// packets. As the primary, it could not send entries or receive bundles over those links. The routing protocol IS-IS pads its

@@ -132,9 +132,23 @@ impl HeardPeers {
         news.is_some_and(|news| news.report().is_none_or(|report| report.voter != voter))
     }
 
+    /// Whether `voter` has a current report that meets `condition`. Also true if that voter is not among the configured peers,
+    /// because this node never asks it for a report.
+    pub(crate) fn confirms(&self, voter: VoterId, condition: impl Fn(&VoterReport) -> bool) -> bool {
+        let Some(link) = self.link_to(voter.node) else { return true };
+        let news = self.news_of(&self.peers[link.0]);
+        news.as_ref().and_then(PeerNews::report).is_some_and(|report| report.voter == voter && condition(report))
+    }
+
     /// Iterates over the reports of the peers that answer directly.
     pub(crate) fn answering(&self) -> impl Iterator<Item = &VoterReport> {
         self.peers.iter().filter_map(HeardPeer::report).map(|report| &**report)
+    }
+
+    /// Whether no peer's last report forbids [early apply](crate::early_apply).
+    pub(crate) fn allow_early_apply(&self) -> bool {
+        let mut news = self.peers.iter().filter_map(|peer| self.last_news_of(peer));
+        news.all(|news| news.report().is_none_or(|report| report.allows_early_apply))
     }
 
     /// Returns the lowest limit that any peer reports for the weight of a write (its bytes, plus an overhead for each key and

@@ -29,6 +29,8 @@ pub(crate) struct MemberState {
     /// When this voter last granted a pre-vote to a node with a lower id. This voter then ignores the pre-votes that it had
     /// requested earlier, so that the two nodes don't split the vote.
     pub(crate) last_gave_way: Mutex<Option<Instant>>,
+    /// The last term whose primary has transferred the leadership to this node, when this node had all entries of that term.
+    pub(crate) inherited_term: Mutex<Option<u64>>,
     pub(crate) has_ended: watch::Sender<bool>,
 }
 
@@ -43,6 +45,7 @@ impl MemberState {
             watchdog: Watchdog::default(),
             is_applying: AtomicBool::new(false),
             last_gave_way: Mutex::default(),
+            inherited_term: Mutex::default(),
             has_ended: watch::Sender::new(false),
             context,
         }

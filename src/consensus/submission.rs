@@ -4,9 +4,13 @@
 //! response, but for at most [`SPACING`]. So bundles are evenly spaced on a high-latency link, and no batch waits for the round
 //! trip of another batch.
 //!
+//! Most clients write again as soon as they have a reply. So after an entry has answered several of them, the next bundle waits
+//! briefly for their batches.
+//!
 //! The response only says that the primary has the bundle. Without a response, the node sends the same bundle again, and the
 //! primary detects the duplicate.
 
+use std::collections::VecDeque;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,9 +25,12 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::context::{CALL_TIMEOUT, disk_timeout, encode};
+use crate::early_apply::{CONFIRMATION_TIMEOUT, may_send_again};
 use crate::host::CallFailure;
 use crate::member::{RaftMember, WaitingBatch};
-use crate::open_batches::OutcomeSender;
+use crate::open_batches::{BatchEnd, OutcomeSender};
+use crate::pipeline::MIN_AWAITED_BATCHES;
+use crate::state::MemberState;
 use crate::view::{LeaderId, WriteRoute};
 
 /// The limits on the number and the total size of the bundles in flight. The bundle that was sent last may take the total over the
@@ -33,10 +40,13 @@ const MAX_BYTES: usize = 48 << 20;
 /// No further batch is added to a bundle that has reached this size.
 const FULL_BYTES: usize = 256 << 10;
 const SPACING: Duration = Duration::from_millis(2);
+/// How long a bundle waits for the next batches of the clients that have just got their replies.
+const MAX_GATHERING: Duration = Duration::from_micros(500);
 
 /// The maximum number of attempts to send a bundle, or a request for replies, to a primary that seems to be reachable.
 const MAX_ATTEMPTS: usize = 10;
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
+const CONFIRMATION_PAUSE: Duration = Duration::from_millis(20);
 /// After this time, the node stops retrying to fetch replies that were too large for their entry. A client should not wait much
 /// longer for its replies than it would wait for a new primary.
 const FETCH_TIMEOUT: Duration = Duration::from_secs(5);
@@ -74,10 +84,30 @@ pub(crate) async fn submit(
         }
     };
     match outcome {
-        Ok((_, LoggedOutcome::Final(outcome))) => outcome,
-        Ok((id, LoggedOutcome::KeptBy(keeper))) => fetch(member, id, keeper).await.unwrap_or(BatchOutcome::InDoubt),
-        Ok((_, LoggedOutcome::HalfDone)) | Err(_) => BatchOutcome::InDoubt,
+        Ok(BatchEnd::Logged(_, LoggedOutcome::Final(outcome)) | BatchEnd::Settled(outcome)) => outcome,
+        Ok(BatchEnd::Logged(id, LoggedOutcome::KeptBy(keeper))) => {
+            fetch(member, id, keeper).await.unwrap_or(BatchOutcome::InDoubt)
+        }
+        Ok(BatchEnd::Missing) if Box::pin(confirm_missing(member, leader)).await => BatchOutcome::Declined,
+        Ok(BatchEnd::Missing | BatchEnd::Logged(_, LoggedOutcome::HalfDone)) | Err(_) => BatchOutcome::InDoubt,
     }
+}
+
+/// Waits until no node can still apply an uncommitted entry of `leader`'s term with a batch of this node. Returns `false` after a
+/// timeout.
+async fn confirm_missing(member: &RaftMember, leader: LeaderId) -> bool {
+    let MemberState { context, journal, inherited_term, .. } = &*member.state;
+    let deadline = Instant::now() + CONFIRMATION_TIMEOUT;
+    while Instant::now() < deadline {
+        if context.options.needs_majority
+            || *inherited_term.lock() == Some(leader.term)
+            || may_send_again(&journal.log.lock(), &context.peers.lock(), leader)
+        {
+            return true;
+        }
+        sleep(CONFIRMATION_PAUSE).await;
+    }
+    false
 }
 
 async fn until_given_up(member: &RaftMember, unwanted: impl Future<Output = ()>) {
@@ -114,12 +144,19 @@ pub(crate) async fn keep_sending(member: Arc<RaftMember>, mut waiting: mpsc::Unb
     let mut bundles = JoinSet::<usize>::new();
     let mut bytes_under_way = 0;
     let mut last_sent = Instant::now();
-    let mut next = None;
+    let mut next = VecDeque::new();
     loop {
-        if next.is_none() {
-            next = waiting.recv().await;
+        if next.is_empty() {
+            next.extend(waiting.recv().await);
         }
-        let Some(leader) = next.as_ref().map(|first| first.leader) else { return };
+        let Some(leader) = next.front().map(|first| first.leader) else { return };
+        let (awaited, deadline) = (member.state.open.take_answered(), Instant::now() + MAX_GATHERING);
+        while awaited >= MIN_AWAITED_BATCHES
+            && next.len() < awaited
+            && let Ok(Some(batch)) = timeout_at(deadline, waiting.recv()).await
+        {
+            next.push_back(batch);
+        }
         if let Ok(Some(Ok(bytes))) = timeout_at(last_sent + SPACING, bundles.join_next()).await {
             bytes_under_way -= bytes;
         }
@@ -133,9 +170,9 @@ pub(crate) async fn keep_sending(member: Arc<RaftMember>, mut waiting: mpsc::Unb
         }
         let mut batches = Vec::new();
         let mut bytes = 0;
-        while let Some(item) = next.take_if(|item| item.leader == leader && bytes < FULL_BYTES) {
+        next.extend(std::iter::from_fn(|| waiting.try_recv().ok()));
+        while let Some(item) = next.pop_front_if(|item| item.leader == leader && bytes < FULL_BYTES) {
             batches.extend(item.content.lock().take().inspect(|(batch, _)| bytes += batch.size()));
-            next = waiting.try_recv().ok();
         }
         if !batches.is_empty() {
             let member = member.clone();
@@ -161,10 +198,10 @@ async fn send_bundle(
     let Some(first) = open.open(leader.term, outcomes) else { return };
     let numbers = first.number..first.number + batches.len() as u64;
     if context.route() != WriteRoute::Primary(leader) {
-        return open.settle(numbers, &BatchOutcome::Declined);
+        return open.settle(numbers, BatchOutcome::Declined);
     }
-    context.host.hurry();
     let vector = context.host.readable();
+    context.hurry_with(&vector);
     let bundle = ProposalBundle { term: leader.term, first, settled_before: open.settled_before(), vector, batches };
     let request = encode(member.state.request(leader.voter, GroupCall::Propose(bundle)), bytes).await;
     tokio::select! {
@@ -172,7 +209,7 @@ async fn send_bundle(
         _ = cleared.changed() => {}
         sent = send_until_taken(member, leader, request) => {
             if let Err(outcome) = sent {
-                open.settle(numbers, &outcome);
+                open.settle(numbers, outcome);
             }
         }
     }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use causeway_protocol::causality::NodeId;
 use causeway_protocol::format::group::VoterId;
 use causeway_protocol::format::group::journal::JournalRecord;
-use causeway_protocol::format::group::reports::{GroupPosition, GroupStatus};
+use causeway_protocol::format::group::reports::{GroupPosition, GroupStatus, VoterReport};
 use openraft::{Instant as _, RaftMetrics, ServerState};
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
@@ -22,6 +22,7 @@ use crate::raft::{self, RaftTypes};
 use crate::reports::{MAX_AGE, VoterReports};
 use crate::rules::forming;
 use crate::rules::membership::Membership;
+use crate::state::MemberState;
 use crate::submission;
 use crate::term::{LedTerm, UNREACHED_FOR};
 use crate::view::LeaderId;
@@ -83,7 +84,7 @@ impl MemberTasks {
         })
     }
 
-    /// Stops all tasks, and returns the final state of the journal, including the entries that were not applied.
+    /// Stops all tasks, and returns the final state of the journal, including the entries that were not applied or not synced.
     pub(crate) async fn stop(self) -> JournalRecord {
         let Self { member, journal_writer, bundle_sender, led, .. } = self;
         drop(led);
@@ -103,6 +104,7 @@ impl MemberTasks {
         let membership = Membership { group: member.state.group, members: &members, reports };
         let takes_batches = self.lead(&membership, &metrics).await;
         self.allow_campaigns(reports);
+        self.tick_early_apply(&reports.own);
         self.compaction.tick(&member).await;
         member.state.kept.drop_old();
         self.log_voters();
@@ -126,7 +128,8 @@ impl MemberTasks {
         let state = &self.member.state;
         let is_leader = metrics.state == ServerState::Leader;
         let has_majority = is_leader && self.quorum.has_majority(metrics);
-        let is_read_only = state.context.durable().read_only;
+        let is_read_only = state.context.replica_view().read_only;
+        self.led.iter_mut().for_each(|led| led.watch_commits(metrics.local_committed.map(raft::entry_id)));
         let sickness =
             state.watchdog.check(&state.journal, is_read_only, has_majority, membership.has_other_majority());
         self.led.take_if(|led| !is_leader || led.term != metrics.current_term);
@@ -141,6 +144,21 @@ impl MemberTasks {
         }
         led.change_members(membership);
         led.set_open(has_majority && state.may_lead() && membership.has_best_time())
+    }
+
+    /// Decides whether this node may [apply entries early](crate::early_apply). Makes the store sync those that it has applied early,
+    /// so that the journal can drop them.
+    fn tick_early_apply(&self, own: &VoterReport) {
+        let MemberState { context, journal, open, .. } = &*self.member.state;
+        // A node that is stopping applies none early, or its next start would have to recover the entries in flight.
+        let is_allowed = own.allows_early_apply && !own.is_stopping && context.peers.lock().allow_early_apply();
+        journal.allow_early_apply(is_allowed.then_some(open.sender));
+        let view = context.replica_view();
+        let mut log = journal.log.lock();
+        log.record_synced(&view);
+        if log.synced.last != log.applied.last {
+            context.host.sync();
+        }
     }
 
     fn allow_campaigns(&mut self, reports: &VoterReports<'_>) {

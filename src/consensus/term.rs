@@ -5,12 +5,15 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use causeway_protocol::format::group::GroupEntryId;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use crate::leadership::Leadership;
+use crate::log::next_index;
 use crate::member::RaftMember;
+use crate::pipeline::MAX_BYTES_IN_FLIGHT;
 use crate::proposer;
 use crate::rules::membership::Membership;
 use crate::rules::transfer::{self, TransferReason};
@@ -35,6 +38,8 @@ pub(crate) struct LedTerm {
     transfer_began: Option<Instant>,
     /// Since when this node has wanted to transfer the leadership because more voters can reach another node than this one.
     unreached_since: Option<Instant>,
+    /// The oldest entry with writes that is not committed, and whether the uncommitted entries are large.
+    awaited: Option<(GroupEntryId, bool)>,
     proposer: JoinSet<Option<()>>,
     member_change: JoinSet<()>,
 }
@@ -55,6 +60,7 @@ impl LedTerm {
             term,
             transfer_began: None,
             unreached_since: None,
+            awaited: None,
             proposer: JoinSet::new(),
             member_change: JoinSet::new(),
         }
@@ -66,7 +72,7 @@ impl LedTerm {
         let has_begun = state.journal.log.lock().applied.last.is_some_and(|last| last.term == self.term);
         // The store can lack ops of applied entries: if its last commit to disk is damaged, it drops that commit at startup.
         // Replication brings these ops again.
-        let has_ops = || state.context.durable().includes(&state.journal.log.lock().applied.vector);
+        let has_ops = || state.context.replica_view().includes(&state.journal.log.lock().applied.vector);
         if !self.proposer.is_empty() || !has_begun || !has_ops() {
             return;
         }
@@ -76,6 +82,22 @@ impl LedTerm {
         state.watchdog.record_committed();
         *member.leading.lock() = Some(Arc::new(Leadership::new(state.context.clone(), term, jobs)));
         self.proposer.spawn(async move { proposer::keep_proposing(&member, term, queue).await });
+    }
+
+    /// Tells the watchdog when the primary begins to wait for another commit. `committed` is Raft's last committed entry.
+    pub(crate) fn watch_commits(&mut self, committed: Option<GroupEntryId>) {
+        if self.proposer.is_empty() {
+            return;
+        }
+        let state = &self.member.state;
+        let log = state.journal.log.lock();
+        let bytes = log.bytes_after(committed);
+        let oldest = log.range(next_index(committed)..u64::MAX).find(|entry| entry.writes().is_some());
+        let awaited = oldest.map(|entry| (entry.id, bytes >= MAX_BYTES_IN_FLIGHT));
+        drop(log);
+        if std::mem::replace(&mut self.awaited, awaited) != awaited {
+            if awaited.is_some() { state.watchdog.record_proposed(bytes) } else { state.watchdog.record_committed() }
+        }
     }
 
     /// Sets and returns whether the primary accepts batches. It accepts none before the proposer starts, or once a leadership

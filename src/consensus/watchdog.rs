@@ -29,9 +29,9 @@ pub(crate) struct Watchdog(Mutex<WatchdogState>);
 
 #[derive(Default)]
 struct WatchdogState {
-    /// When the primary began to compute the entry that it has not applied yet.
+    /// When the proposer began its current round.
     round_began: Option<Instant>,
-    /// When the primary proposed the entry that is not committed yet, and the timeout for the commit.
+    /// Since when the primary has waited for its oldest uncommitted entry, and the timeout for the commit.
     proposed: Option<(Instant, Duration)>,
     rests_until: Option<Instant>,
     has_sick_disk: bool,
@@ -39,7 +39,7 @@ struct WatchdogState {
     is_deposed: bool,
 }
 
-/// A guard for one round of the proposer, in which it computes, commits and applies one entry. Dropping the guard ends the round.
+/// A guard for one round of the proposer, in which it computes an entry, or waits for one to be applied. Dropping the guard ends the round.
 pub(crate) struct WatchedRound<'a>(&'a Watchdog);
 
 impl Drop for WatchedRound<'_> {

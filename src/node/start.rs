@@ -197,6 +197,8 @@ fn components(
         transfers: transfers.clone(),
         awaits_group: false.into(),
         has_loaded: false.into(),
+        recoveries: watch::Sender::default(),
+        has_recovered: false.into(),
         addresses: addresses.clone(),
     });
     let roles = Arc::new(Roles::new(own, peers.len(), views.clone(), health.clone()));

@@ -59,7 +59,8 @@ step_faults() {
     renewals_behind_a_backlog_survive_the_return_of_a_majority returning_node_evicts_no_hot_keys_by_its_old_state
     restarted_node_announces_no_expiry_that_its_backlog_renews only_a_low_disk_ends_the_wait_for_a_dead_member
     sessions_survive_an_old_backup_that_meets_a_wiped_node kills_and_then_a_power_cut_lose_nothing
-    wiped_node_rejoins_in_one_transfer_under_load
+    wiped_node_rejoins_in_one_transfer_under_load start_without_ordered_databases_loses_no_acknowledged_write
+    nodes_that_return_together_show_their_acknowledged_writes_at_once
   )
   unset CAUSEWAY_TEST_FULL_SIZE
   for name in "${names[@]}"; do
@@ -80,7 +81,7 @@ step_seeds() {
   for suite in extended messages caches; do simulate run 100 --few "--$suite"; done
   for suite in types hyperloglogs streams invalidations mixed membership; do simulate run 500 --few "--$suite"; done
   simulate_consensus run 100 --few
-  simulate_consensus run 50 --few --kind links
+  for kind in links power-cuts; do simulate_consensus run 50 --few --kind "$kind"; done
   for kind in superseded rivals undone; do simulate_consensus run 20 --few --kind "$kind"; done
 }
 

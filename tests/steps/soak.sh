@@ -29,7 +29,7 @@ step_simulation() {
 step_consensus() {
   need_build
   simulate_consensus run 2000
-  for kind in links superseded rivals undone; do simulate_consensus run 1000 --kind "$kind"; done
+  for kind in links power-cuts superseded rivals undone; do simulate_consensus run 1000 --kind "$kind"; done
 }
 
 step_endurance() {
@@ -58,7 +58,7 @@ step_many_schedules() {
 
 step_many_groups() {
   need_optimized_simulators
-  for kind in faults links superseded; do simulator_seconds=86400 simulate_consensus run 100000 --kind "$kind" --threads "$(nproc)"; done
+  for kind in faults links power-cuts superseded; do simulator_seconds=86400 simulate_consensus run 100000 --kind "$kind" --threads "$(nproc)"; done
 }
 
 step_many_jobs() {

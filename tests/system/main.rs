@@ -43,6 +43,7 @@ mod faults {
         mod capacity;
         mod full;
         mod power_cuts;
+        mod power_cuts_of_all;
         mod reserve;
         mod slow_progress;
         mod slow_reads;

@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used)]
 
+mod early_apply;
 mod forming;
 mod group_state;
 mod membership;

@@ -5,7 +5,7 @@ use causeway_protocol::format::group::{BatchId, LoggedOutcome};
 use tokio::sync::oneshot;
 
 use super::TERM;
-use crate::open_batches::OpenBatches;
+use crate::open_batches::{BatchEnd, OpenBatches};
 
 const OWN: u64 = 1;
 const OUTCOME: BatchOutcome = BatchOutcome::NeedsReplyCapacity(1);
@@ -23,16 +23,17 @@ enum Event {
 #[test]
 fn batch_is_declined_only_if_nothing_of_it_has_run() {
     use Event::{HalfDone, LaterTerm, Outcome, Partitioned, Snapshot};
-    let rows: [(u64, &[Event], Option<BatchOutcome>); 9] = [
-        (TERM, &[Outcome(OWN), LaterTerm], Some(OUTCOME)),
+    let logged = || Some(BatchEnd::Logged(BatchId { sender: OWN, number: 0 }, LoggedOutcome::Final(OUTCOME)));
+    let rows: [(u64, &[Event], Option<BatchEnd>); 9] = [
+        (TERM, &[Outcome(OWN), LaterTerm], logged()),
         (TERM, &[Outcome(2)], None),
-        (TERM, &[LaterTerm], Some(Declined)),
-        (TERM - 1, &[], Some(Declined)),
+        (TERM, &[LaterTerm], Some(BatchEnd::Missing)),
+        (TERM - 1, &[], Some(BatchEnd::Settled(Declined))),
         (TERM, &[HalfDone], None),
-        (TERM, &[HalfDone, Outcome(OWN)], Some(OUTCOME)),
-        (TERM, &[HalfDone, LaterTerm], Some(InDoubt)),
-        (TERM, &[Snapshot], Some(InDoubt)),
-        (TERM, &[Partitioned], Some(InDoubt)),
+        (TERM, &[HalfDone, Outcome(OWN)], logged()),
+        (TERM, &[HalfDone, LaterTerm], Some(BatchEnd::Settled(InDoubt))),
+        (TERM, &[Snapshot], Some(BatchEnd::Settled(InDoubt))),
+        (TERM, &[Partitioned], Some(BatchEnd::Settled(InDoubt))),
     ];
     for (term, events, expected) in rows {
         let batches = OpenBatches::new(OWN, TERM);
@@ -49,6 +50,6 @@ fn batch_is_declined_only_if_nothing_of_it_has_run() {
             }
         }
         assert_eq!(batches.settled_before(), u64::from(expected.is_some()), "{events:?}");
-        assert_eq!(outcome.try_recv().ok().map(|(_, logged)| logged), expected.map(LoggedOutcome::Final), "{events:?}");
+        assert_eq!(outcome.try_recv().ok(), expected, "{events:?}");
     }
 }

@@ -43,6 +43,7 @@ fn log_counts_its_unapplied_bytes() {
     (0..9).for_each(|index| log.append(blank(index)).unwrap());
     assert_unapplied(&log, 9);
     log.applied.last = Some(id(3));
+    log.record_synced(&View::default());
     log.purge(id(1));
     assert_unapplied(&log, 5);
     log.truncate_after(Some(id(5))).unwrap();
@@ -65,6 +66,7 @@ fn old_applied_entries_depend_on_their_ops_and_keep_their_outcomes() {
     let mut log = GroupLog::new(joining(GROUP, voter(0), voter(0)));
     (0..5).for_each(|index| log.append(entry(index)).unwrap());
     log.applied.last = Some(entry(3).id);
+    log.record_synced(&View::default());
     for (max_bytes, first_with_ops) in [(4 * size, 0), (2 * size, 2), (2 * size - 1, 3), (0, 4)] {
         log.drop_old_ops(max_bytes);
         assert_eq!(log.unapplied_bytes(), size);
@@ -192,7 +194,7 @@ impl GroupHost for EmptyHost {
         unreachable!()
     }
 
-    fn deliver(&self, _: NodeId, _: Vec<Arc<Op>>) -> bool {
+    fn deliver(&self, _: NodeId, _: Vec<Arc<Op>>, _: bool) -> bool {
         unreachable!()
     }
 

@@ -94,6 +94,7 @@ refusals!(Refusals: query::REFUSALS, problem::OF_STORE, &[Kind::BadParameter]);
 pub(super) async fn fingerprint(State(state): SharedAdminState, request: Request) -> Result<Response, Problem> {
     let [bucket] = query::params(request.uri().query(), ["bucket"])?;
     let bucket = bucket.as_deref().map(bucket_of_parameter).transpose()?;
+    state.node.health().until_recovered().await;
     let permit = state.walks.clone().try_acquire_owned().map_err(|_| {
         let detail = format!("{MAX_WALKS} fingerprints are being made already, and each reads the whole store");
         Problem::new(Kind::Overloaded, detail).with("limit", MAX_WALKS)

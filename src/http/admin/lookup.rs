@@ -46,6 +46,7 @@ pub(super) async fn look_up(State(state): SharedAdminState, request: Request) ->
         .map_err(|error| Problem::new(Kind::BadBody, format!("the body must be a JSON array of keys: {error}")))?;
     let _held = body.made_into(keys.len())?;
     let node = state.node.clone();
+    node.health().until_recovered().await;
     Ok(view::json(&state.answers.scan(0, move || read(&node, keys)).await?))
 }
 

@@ -3,7 +3,7 @@
 //!
 //! A context names only durable ops. Otherwise a power failure could lose one of its ops, and no node could ever reach the
 //! context. Writes to cache databases are synced late. So a read of a cache database waits for a sync, and any other read omits
-//! the unsynced writes from its context.
+//! these writes from its context. Ordered writes can be synced late, too, but they are durable in the Raft journals.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use axum::http::{HeaderMap, HeaderName, HeaderValue};
 use causeway_node::{KeyPart, MAX_LOADED_RECORDS, NodeHandle, WantedRecord};
-use causeway_protocol::causality::{CausalContext, VersionVector};
+use causeway_protocol::causality::{CausalContext, NodeId, VersionVector};
 use causeway_protocol::format::context;
 use causeway_protocol::replica::DatabaseSet;
 use causeway_protocol::types::{Key, ShownValue};
@@ -55,6 +55,7 @@ impl RequestSession {
 
     /// Waits until the node's state includes the ops that the client has seen. Call this before taking a snapshot.
     pub(super) async fn reached(&self, node: &NodeHandle) -> Result<(), Problem> {
+        node.health().until_recovered().await;
         match &self.context {
             Some(context) => Ok(node.views().reached(&context.wait, self.left()).await?),
             None => Ok(()),
@@ -76,13 +77,16 @@ impl RequestSession {
         let snapshot = node.snapshot()?;
         let context = match snapshot.last_synced() {
             None => contexts.of(snapshot.vector()),
+            // Without caches, only ops of the consensus group are unsynced. A power failure can't lose those.
+            Some(_) if node.caches().configured().is_empty() => contexts.of(snapshot.vector()),
             Some(_) if scope.meets(node.caches().configured()) => {
                 Box::pin(node.views().until_synced(snapshot.position())).await;
                 contexts.of(snapshot.vector())
             }
             Some(synced) => {
-                let mut vector = synced.clone();
-                self.context.iter().for_each(|seen| node.view().ancestry.join(&mut vector, &seen.wait));
+                let (mut vector, ancestry) = (synced.clone(), node.view().ancestry.clone());
+                ancestry.join(&mut vector, &snapshot.vector().entries_of(NodeId::GROUP).collect());
+                self.context.iter().for_each(|seen| ancestry.join(&mut vector, &seen.wait));
                 contexts.of(&vector)
             }
         };

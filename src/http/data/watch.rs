@@ -77,6 +77,7 @@ refusals!(
     responses((status = 200, description = "Events", body = sse::ServerSentEvent, content_type = "text/event-stream"), Refusals),
 )]
 pub(super) async fn watch(State(state): SharedDataState, request: Request) -> Result<Response, Problem> {
+    state.node.health().until_recovered().await;
     let [prefix, key, after, collections, latest] =
         query::params(request.uri().query(), ["prefix", "key", "after", "collections", "latest"])?;
     let latest = latest.as_deref().map_or(Ok(0), |text| {

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::ops::Bound;
 
-use causeway_protocol::causality::{Dot, VersionVector};
+use causeway_protocol::causality::{Dot, NodeId, VersionVector};
 use causeway_protocol::format::fetched_ops::{EncodedOps, FetchedOps, OpSupply};
 use causeway_protocol::format::op;
 use causeway_protocol::format::undo::{self, UndoRequest};
@@ -39,6 +39,11 @@ impl NodeHandle {
         let asked = self.cluster_time();
         let view = self.view();
         let mut vector = view.synced_vector().clone();
+        // The horizon below covers the ordered writes that this node has applied early, so the agent must get these, too.
+        if view.vector.entries_of(NodeId::GROUP).any(|last| !view.has_synced(last)) {
+            self.disk().sync_log()?;
+            vector.clone_from(&view.vector);
+        }
         let mut ops = EncodedOps::default();
         let mut supply = OpSupply::All;
         if let Some(mut after) = after {

@@ -4,9 +4,10 @@ use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use causeway_consensus::{ConsensusGroup, GroupOptions};
+use causeway_consensus::{ConsensusGroup, GroupOptions, recover_from_retired_journal};
 use causeway_protocol::format::role::OrderedSettings;
 use causeway_storage::JournalFile;
+use tokio::task::spawn_blocking;
 
 use super::NodeHandle;
 use crate::service::ordering::NodeHost;
@@ -43,18 +44,55 @@ impl NodeHandle {
             *self.ordering().without_quorum.lock() = tracker;
         }
         let stored = journal.read()?;
-        let host = NodeHost::new(self.ordering(), self.shared.inbox.clone(), self.shared.storage.clone(), journal);
-        let group = ConsensusGroup::new(options, Arc::new(host), stored.as_deref());
+        let group = ConsensusGroup::new(options, self.group_host(journal), stored.as_deref());
+        let mut is_recovering = group.is_recovering();
+        if *is_recovering.borrow() {
+            self.hold_clients_during(async move { drop(is_recovering.wait_for(|is_recovering| !is_recovering).await) });
+        }
         self.roles().order(OrderedRole { settings, group: group.into() });
         Ok(())
     }
 
-    /// Deletes the Raft journal. Call this when the node starts without ordered databases. The peers then consider this node's
+    fn group_host(&self, journal: JournalFile) -> Arc<NodeHost> {
+        NodeHost::new(self.ordering(), self.shared.inbox.clone(), self.shared.storage.clone(), journal).into()
+    }
+
+    /// Runs a recovery in the background, and makes clients [wait for it](crate::NodeHealth::until_recovered).
+    fn hold_clients_during(&self, recovery: impl Future<Output = ()> + Send + 'static) {
+        let recoveries = self.health().recoveries.clone();
+        recoveries.send_modify(|count| *count += 1);
+        tokio::spawn(async move {
+            recovery.await;
+            recoveries.send_modify(|count| *count -= 1);
+        });
+    }
+
+    /// Recovers the last ordered writes from a journal that this node or its operator has retired, and then empties that file.
+    /// Deletes it, unless `keeps_mark` is set.
+    fn clear_retired_journal(&self, keeps_mark: bool) -> io::Result<()> {
+        let journal = self.disk().journal();
+        let retired = journal.read_retired()?;
+        if retired.is_empty() {
+            return journal.clear_retired(keeps_mark);
+        }
+        let options =
+            GroupOptions { memory_pool: self.memory_pool().clone(), ..GroupOptions::new(self.members().own, 0) };
+        let host = self.group_host(self.disk().journal());
+        self.hold_clients_during(async move {
+            recover_from_retired_journal(options, host, &retired).await;
+            if let Ok(Err(error)) = spawn_blocking(move || journal.clear_retired(keeps_mark)).await {
+                tracing::warn!(%error, "can't free a file: the retired journal of the ordered databases");
+            }
+        });
+        Ok(())
+    }
+
+    /// Retires the Raft journal. Call this when the node starts without ordered databases. The peers then consider this node's
     /// voter id permanently gone, so the node must never vote under that id again. `has_setting` says whether
     /// `CAUSEWAY_REDIS_ORDERED` is set, even if only to `none`.
     pub fn disable_ordering(&self, has_setting: bool) -> io::Result<()> {
         let journal = self.disk().journal();
-        let was_ordered = journal.remove()?;
+        let was_ordered = journal.retire()?;
         if !self.check_setting(&journal, has_setting)? && was_ordered {
             tracing::info!("this node has no ordered databases any more, and has left their group");
         }
@@ -67,9 +105,7 @@ impl NodeHandle {
     fn check_setting(&self, journal: &JournalFile, has_setting: bool) -> io::Result<bool> {
         let lacks_setting = !has_setting && journal.may_have_needed_majority()?;
         self.ordering().lacks_setting.store(lacks_setting, Ordering::Relaxed);
-        if !lacks_setting {
-            journal.clear_deleted_mark()?;
-        }
+        self.clear_retired_journal(lacks_setting)?;
         Ok(lacks_setting)
     }
 }

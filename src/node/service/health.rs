@@ -18,6 +18,9 @@ use crate::peers::state_transfer::Transfers;
 
 /// Right after the start, a request waits at most this long for the node to finish loading.
 const LOADING_WAIT: Duration = Duration::from_millis(400);
+/// A recovery takes up to ten seconds in a partition, but can't end while the disk is full. After this time, the node serves
+/// requests anyway, so that clients can delete keys.
+const RECOVERY_WAIT: Duration = Duration::from_secs(15);
 
 /// What a node can do for clients. If several states apply, the node reports the one that comes last in this enum.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -59,6 +62,10 @@ pub struct NodeHealth {
     pub(crate) awaits_group: AtomicBool,
     /// Caches that loading has ended, so that requests need not read the view. Loading never begins again.
     pub(crate) has_loaded: AtomicBool,
+    /// The number of running recoveries of ordered writes that the store has lost in a crash.
+    pub(crate) recoveries: watch::Sender<usize>,
+    /// Caches that all recoveries have ended. They begin only at the node's start.
+    pub(crate) has_recovered: AtomicBool,
     pub(crate) addresses: Arc<[String]>,
 }
 
@@ -206,8 +213,20 @@ impl NodeHealth {
         self.catch_up().is_behind() || self.is_receiving_state() || self.is_loading()
     }
 
+    /// After a crash, waits until the node again has all ordered writes that it had shown. Call this before any client reads or
+    /// writes keys.
+    pub async fn until_recovered(&self) {
+        if self.has_recovered.load(Ordering::Acquire) {
+            return;
+        }
+        let mut recoveries = self.recoveries.subscribe();
+        let _ = Box::pin(timeout(RECOVERY_WAIT, recoveries.wait_for(|count| *count == 0))).await;
+        self.has_recovered.store(true, Ordering::Release);
+    }
+
     /// Waits while the node is catching up, but only during the first 2 s after its start. A loading node waits less.
     pub async fn wait_for_catch_up(&self) {
+        self.until_recovered().await;
         let Ok(()) = self.until_loaded().await else { return };
         let Some(left) = self.views.start_wait_left() else { return };
         let mut status = self.catch_up.clone();

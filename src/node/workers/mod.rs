@@ -1,8 +1,9 @@
-//! The [workers](Worker) that every node runs. They free space, and use the node through its handle as clients do.
+//! The [workers](Worker) that every node runs. Most of them free space. They use the node through its handle as clients do.
 
 mod caches;
 mod expiry;
 mod gc_passes;
+mod log_sync;
 mod tombstones;
 
 use std::sync::Arc;
@@ -11,6 +12,7 @@ use causeway_util::background::Worker;
 
 use self::expiry::ExpiryWorker;
 use self::gc_passes::GcPassWorker;
+use self::log_sync::LogSyncWorker;
 use self::tombstones::TombstoneWorker;
 use crate::handle::NodeHandle;
 use crate::observer::Observer;
@@ -20,5 +22,6 @@ pub fn spawn_workers(node: &NodeHandle, observer: Arc<dyn Observer>) {
     ExpiryWorker { node: node.clone(), observer: observer.clone() }.spawn();
     TombstoneWorker { node: node.clone() }.spawn();
     GcPassWorker::new(node.clone()).spawn();
+    LogSyncWorker { node: node.clone() }.spawn();
     caches::spawn_workers(node, observer);
 }

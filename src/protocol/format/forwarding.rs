@@ -39,6 +39,9 @@ pub struct ForwardedBatch {
     pub wants_debugger: bool,
     #[n(10)]
     pub absent: Option<Vec<AbsentKeys>>,
+    /// Whether the batch may share an op with those of other clients. `None` means no: release 0.8.0 does not send this field.
+    #[n(11)]
+    pub may_share_op: Option<bool>,
 }
 
 /// The keys of one `WATCH` command that had no value when the client sent it.
@@ -52,6 +55,15 @@ pub struct AbsentKeys {
 }
 
 impl ForwardedBatch {
+    /// Whether the primary must have *applied* the ops that the client has seen. For other batches, it need only have proposed them.
+    ///
+    /// - `WATCH` counts a key as changed if an op that is not applied yet has deleted it, even if the client has seen that delete.
+    /// - The script of a client that may not write runs on a snapshot, and not on the tentative entry.
+    pub fn needs_applied_ops(&self) -> bool {
+        let only_reads = |rights: &ForwardedRights| !rights.scopes.iter().any(|scope| scope == "write");
+        self.absent.is_some() || self.rights.as_ref().is_some_and(only_reads)
+    }
+
     /// Returns the approximate size of the encoding in bytes.
     pub fn size(&self) -> usize {
         const BYTES_PER_ITEM: usize = 16;

@@ -13,9 +13,11 @@
 //! A [`PeerState`](super::PeerState) has both version vectors. Links use the applied vector to decide what to push. A
 //! [`LinkView`](super::LinkView) shows only the synced one, so `acks`, the drain of a node and log trimming never count on an op
 //! that a peer may lose. While a client waits for peers, pushes ask for a sync.
+//!
+//! The [committed ops](super::Input::Committed) of the consensus group can skip their sync in the same way.
 
-use super::effect::View;
 use super::op::Op;
+use super::view::View;
 use crate::causality::{Dot, NodeId, VersionVector};
 use crate::types::DatabaseSet;
 
@@ -80,6 +82,11 @@ impl View {
     /// Whether an op is visible, and synced, so that it survives a power failure.
     pub fn has_synced(&self, dot: Dot) -> bool {
         self.ancestry.covers(self.synced_vector(), dot)
+    }
+
+    /// Whether all these ops are visible and synced.
+    pub fn has_synced_all(&self, ops: &VersionVector) -> bool {
+        self.ancestry.includes(self.synced_vector(), ops)
     }
 
     pub fn synced_position(&self) -> u64 {

@@ -19,10 +19,11 @@
 //! - Work that can lose acknowledged writes waits for all members ([`reaping`](super::reaping)).
 
 use super::Replica;
-use super::effect::{MonoMs, OpRange, View};
+use super::effect::{MonoMs, OpRange};
 use super::log::LogState;
 use super::members::majority;
 use super::message::{Echo, PeerState};
+use super::view::View;
 use crate::causality::{Dot, WallMs};
 
 /// The horizon for a healthy peer lags behind the present by at most one digest interval plus this time. The value matches the 2 s

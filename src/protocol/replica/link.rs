@@ -14,11 +14,12 @@ use std::sync::Arc;
 
 use super::caches::CacheSettings;
 use super::cluster_id::ForeignCluster;
-use super::effect::{Effect, LinkId, LinkView, MonoMs, Now, OpRange, SendOrder};
+use super::effect::{Effect, LinkId, MonoMs, Now, OpRange, SendOrder};
 use super::horizon::{PeerContact, PeerFlow, PeerHorizon};
 use super::log::LogState;
 use super::message::{Echo, PeerState, Push};
 use super::peer_progress::{self, PeerProgress};
+use super::view::LinkView;
 use super::window::{BEAT_MS, HURRY_MS, InFlight, PushPayload, SendWindow};
 use super::{ReplicaOptions, TICK_MS};
 use crate::causality::{Ancestry, Dot, NodeId, Origin, WallMs};
@@ -164,7 +165,7 @@ impl Link {
     }
 
     fn lacks_sync_request(&self) -> bool {
-        self.has_unsynced_ops() && self.has_caches() && !self.has_asked_for_sync
+        self.has_unsynced_ops() && self.may_skip_syncs() && !self.has_asked_for_sync
     }
 
     fn has_unsynced_ops(&self) -> bool {
@@ -521,7 +522,7 @@ impl Links {
         };
         link.window.send(now, payload, ops.clone(), link.failures);
         let is_hurried = self.hurried.is_some_and(|at| now.0 < at.0 + self.options.digest_interval_ms);
-        link.has_asked_for_sync = (link.is_asked || is_hurried) && link.has_caches();
+        link.has_asked_for_sync = (link.is_asked || is_hurried) && link.may_skip_syncs();
         let sender = PeerState { wants_sync: link.has_asked_for_sync, ..sender };
         link.is_asked = false;
         link.in_state_transfer = state || (link.in_state_transfer && probe);

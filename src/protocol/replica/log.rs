@@ -101,6 +101,21 @@ impl LogState {
         }
     }
 
+    /// Makes a [fork](Self::fork) include the tentative ops up to `last`, which has the position `position`.
+    pub(super) fn skip_to(&mut self, last: Dot, position: u64) {
+        self.ancestry.advance(&mut self.staged.vector, last);
+        self.staged.position = self.staged.position.max(position);
+    }
+
+    /// Gives an op the next position, and adds it to the staged version vector.
+    pub(super) fn advance(&mut self, op: &Op) {
+        self.staged.position += 1;
+        if !op.parents.is_empty() {
+            Arc::make_mut(&mut self.ancestry).insert(op.dot.origin, &op.parents);
+        }
+        self.ancestry.advance(&mut self.staged.vector, op.dot);
+    }
+
     pub(super) fn staged(&self) -> &LogPrefix {
         &self.staged
     }
@@ -190,12 +205,8 @@ impl LogState {
         let position = append.position;
         let op = append.op.clone();
         debug_assert_eq!(position, self.staged.position + 1, "positions have no gaps");
-        self.staged.position = position;
-        if !op.parents.is_empty() {
-            Arc::make_mut(&mut self.ancestry).insert(op.dot.origin, &op.parents);
-        }
         self.suspects.record_op(&op, &self.staged.vector);
-        self.ancestry.advance(&mut self.staged.vector, op.dot);
+        self.advance(&op);
         for update in &append.states {
             self.staged.totals.remove(update.before.values);
             self.staged.totals.add(update.after.values);

@@ -73,12 +73,13 @@
 //! # Ops of the consensus group
 //!
 //! The primary of the ordered databases computes ops in a [`TentativeEntry`], and stages nothing. Once the group has committed the
-//! ops, each replica takes them as [`Input::Committed`], or from a peer like the ops of any third node.
+//! ops, each replica takes them as [`Input::Committed`], or from a peer like the ops of any third node. Their commit may skip its
+//! sync if the node's Raft journal already has them on disk.
 //!
 //! # Caches
 //!
-//! There is one exception to the rule that only durable ops are applied: a commit that only writes to cache databases skips its
-//! sync ([`caches`]). And in a cache, a delete also removes the concurrent writes of its key ([`invalidation`]).
+//! Ops that only write to cache databases are applied before they are durable: their commit skips its sync ([`caches`]). And in a
+//! cache, a delete also removes the concurrent writes of its key ([`invalidation`]).
 //!
 //! # Sessions
 //!
@@ -143,6 +144,7 @@ mod state_transfer;
 mod statistics;
 mod tentative;
 mod two_primaries;
+mod view;
 mod window;
 mod write;
 
@@ -160,8 +162,8 @@ use duplicate_ids::DuplicateIds;
 pub use duplicate_ids::PROOF_MS;
 pub use effect::{
     AcceptedWrite, Append, AppliedDelete, Checkpoint, Effect, Gap, IdempotentRequest, Input, InstalledState, KeyUpdate,
-    LinkId, LinkView, MonoMs, Now, OpRange, PeerChange, Recovered, Replaces, RequestId, SendOrder, Totals, View,
-    Visible, Write, WriteError, WriteResults,
+    LinkId, MonoMs, Now, OpRange, PeerChange, Recovered, Replaces, RequestId, SendOrder, Totals, Visible, Write,
+    WriteError, WriteResults,
 };
 pub use horizon::{Horizon, PeerContact, PeerFlow, SILENCE_MS};
 use idempotency::IdempotencyCache;
@@ -184,8 +186,10 @@ pub use sessions::KeyEnding;
 use staged_keys::StagedKeys;
 pub use state_transfer::{IncomingState, InvalidState, LEAP, StateMerge, TransferredState};
 use statistics::ReplicaStatistics;
+use tentative::TentativeLayer;
 pub use tentative::{TentativeEntry, TentativeOp, TermWriter};
 pub use two_primaries::TwoPrimaries;
+pub use view::{LinkView, View};
 pub use window::{BEAT_MS, HURRY_MS, MAX_IN_FLIGHT};
 
 use crate::causality::{Dot, Incarnation, MAX_INCARNATIONS, NodeId, WallMs};
@@ -316,6 +320,10 @@ pub struct Replica {
     random: SplitMix64,
     log: LogState,
     keys: StagedKeys,
+    /// At the primary, the records that the entries in flight have written.
+    tentative: Option<TentativeLayer>,
+    /// The last op that [needs no sync](Input::Committed), because this node can recover it from its Raft journal.
+    in_journal: Option<Dot>,
     own: OwnOps,
     /// The newest protocol version that all peers speak. This node writes nothing that needs a later one.
     writable: u32,
@@ -349,6 +357,8 @@ impl Replica {
             own,
             log,
             keys: StagedKeys::new(options.dot_cache_bytes, seed),
+            tentative: None,
+            in_journal: None,
             writable: Protocol::OWN.newest,
             idempotency: IdempotencyCache::new(keyed),
             buffer: DeliveryBuffer::new(options.max_waiting_ops, options.max_waiting_bytes),
@@ -375,7 +385,10 @@ impl Replica {
         match input {
             Input::Write { request, write } => self.write(request, write, Scans::new(), states, &mut effects),
             Input::Push { request, push } => self.receive(request, push, states, &mut effects),
-            Input::Committed { primary, ops } => self.take_committed(primary, ops, states, &mut effects),
+            Input::Committed { primary, ops, may_skip_sync } => {
+                self.in_journal = ops.last().filter(|_| may_skip_sync).map(|last| last.dot);
+                self.take_committed(primary, ops, states, &mut effects);
+            }
             Input::Answered { link, carried, answer } => self.answered(link, &carried, answer, &mut effects),
             Input::SendFailed { link, rejection } => {
                 if matches!(rejection, Some(Rejection::Removed { is_agreed: true, .. })) {

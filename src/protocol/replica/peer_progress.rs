@@ -3,8 +3,9 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::effect::{LinkView, OpRange, View};
+use super::effect::OpRange;
 use super::message::PeerState;
+use super::view::{LinkView, View};
 use crate::causality::{Ancestry, Dot, NodeId, Origin, VersionVector};
 
 /// The newest peer state of a link. Also holds the *implied* ops: those that the peer has reported to have although its version

@@ -16,7 +16,8 @@
 //! only the primary reaps, because another node's delete could overtake a committed renewal. Forced reaping does not wait for other
 //! members, and needs no primary.
 
-use super::effect::{MonoMs, View};
+use super::effect::MonoMs;
+use super::view::View;
 use super::{Replica, ReplicaOptions};
 use crate::causality::{NodeId, WallMs};
 use crate::types::{MIN_GRACE_MS, PeerKnowledge, ReapHorizon, ReapKind, ReapTime, StableOps};

@@ -103,9 +103,12 @@ impl Replica {
         if append.op.dot.counter == 1 {
             self.links.record_incarnation(append.op.dot.origin.node, &self.log);
         }
-        if !self.links.common_caches().may_lose(&append.op) {
+        let Dot { origin, counter } = append.op.dot;
+        let is_in_journal = self.in_journal.is_some_and(|last| last.origin == origin && counter <= last.counter);
+        if !is_in_journal && !self.links.common_caches().may_lose(&append.op) {
             self.log.require_sync();
         }
+        self.tentative.take_if(|layer| !layer.outlasts(&append.op));
         effects.push(Effect::Append(append));
     }
 
@@ -269,6 +272,7 @@ impl Replica {
             effects.push(Effect::Pushed { request: answer.request, outcome: Err(Rejection::ReadOnly) });
         }
         self.keys.clear();
+        self.tentative = None;
         self.buffer.clear();
         self.deferred.restart();
     }

@@ -48,8 +48,7 @@ impl Replica {
         prepared: PreparedWrite,
         effects: &mut Vec<Effect>,
     ) {
-        let Write { entries: changes, replaces, trace, once, messages, is_ordered, may_skip_sync, known_siblings: _ } =
-            write;
+        let Write { entries: changes, replaces, trace, once, messages, is_ordered, may_skip_sync, .. } = write;
         let PreparedWrite { entries, before, notes, sums, reaped_keys } = prepared;
         for (key, _) in notes.into_iter().filter(|(_, notes)| notes.lacks_resets) {
             effects.push(Effect::ResetsLeftOut { key });

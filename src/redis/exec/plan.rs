@@ -18,6 +18,8 @@ pub(crate) struct Plan {
     pub(crate) demand: BatchDemand,
     pub(crate) uses_read_pool: bool,
     pub(crate) is_forwarded: bool,
+    /// At the primary: whether the client's node allows the batch to [share an op](super::shared_op).
+    pub(crate) may_share_op: bool,
     hints: RetryHints,
 }
 
@@ -44,7 +46,8 @@ impl Plan {
         if let Some(window) = self.hints.window.filter(|_| is_forwarded) {
             range.end = range.end.min(range.start + window);
         }
-        *self = Self { range, is_forwarded, trace: self.trace, hints: self.hints, ..Self::default() };
+        let Self { trace, may_share_op, hints, .. } = *self;
+        *self = Self { range, is_forwarded, trace, may_share_op, hints, ..Self::default() };
     }
 
     pub(crate) fn clear_hints(&mut self) {

@@ -118,7 +118,11 @@ fn run(entry: &mut TentativeEntry<'_>, first: &mut CommandBatch, plan: &Plan) ->
 
 fn write(entry: &mut TentativeEntry<'_>, batch: &mut CommandBatch, plan: &Plan) -> Result<()> {
     let node = batch.server.node.clone();
-    let ((), op) = node.transact_on(entry, plan.trace, |reader| batch.write(reader).map(|write| ((), write)))?;
+    let ((), op) = node.transact_on(entry, plan.trace, |reader| -> Result<_> {
+        let mut decided = batch.write(reader)?;
+        decided.write.may_share_op = plan.may_share_op && batch.is_light;
+        Ok(((), decided))
+    })?;
     batch.record_op(op, true);
     Ok(())
 }

@@ -12,6 +12,7 @@ use causeway_protocol::types::key_name::DATABASES;
 
 use crate::clients::session::{ClientSession, Watchlist};
 use crate::commands::{self, Invocation, ScriptArgument, Step};
+use crate::exec::shared_op;
 use crate::server::ServerState;
 use crate::wire::framing::RawCommand;
 use crate::wire::reply::Resp;
@@ -77,6 +78,7 @@ pub(super) async fn encode(
         absent: Some(Vec::from_iter(watchlist.flat_map(|watched| watched.absent.clone()))).filter(|it| !it.is_empty()),
         scripts: scripts.map(|source| source.into_vec().into()).collect(),
         wants_debugger: session.wants_debugger,
+        may_share_op: shared_op::joining_key(steps, session).map(|_| true),
         reply_bytes: 0,
         may_wait: true,
         trace: None,

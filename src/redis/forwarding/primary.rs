@@ -48,7 +48,7 @@ impl BatchRunner for ServerState {
 }
 
 async fn run(server: &Arc<ServerState>, batch: ForwardedBatch, mode: RunMode) -> BatchOutcome {
-    let ForwardedBatch { reply_bytes, trace, .. } = batch;
+    let ForwardedBatch { reply_bytes, trace, may_share_op, .. } = batch;
     let brings_scripts = !batch.scripts.is_empty();
     for source in &batch.scripts {
         commands::precompile(server, source, true).await;
@@ -61,6 +61,7 @@ async fn run(server: &Arc<ServerState>, batch: ForwardedBatch, mode: RunMode) ->
     let telemetry = BatchTelemetry::begin_at_primary(&server.options, &steps, session.database, trace);
     let mut executor = Executor::new(server, steps, Some(mode));
     executor.plan.trace = telemetry.trace().or(trace);
+    executor.plan.may_share_op = may_share_op == Some(true);
     let outcome = run_first_steps(server, executor, session.into(), PeerRequester { reply_bytes }).await;
     telemetry.end(Ok(if let BatchOutcome::Ran(replies) = &outcome { replies.dot } else { None }));
     outcome

@@ -14,8 +14,9 @@ use crate::files::{self, FileResult};
 
 pub(super) const JOURNAL: &str = "group";
 const UNFINISHED_JOURNAL: &str = "group.new";
-/// An empty marker file, which says that the node once had a journal.
-const DELETED_MARK: &str = "group.removed";
+/// A *retired* journal, under whose voter id the node never votes again. The node recovers the last ordered writes from this file,
+/// and then empties it. The empty file is a marker, which says that the node once had a journal.
+const RETIRED_JOURNAL: &str = "group.removed";
 /// An empty marker file, which says that the node last used its journal with settings that don't require a quorum. Releases up to
 /// 0.8.0 don't write this file.
 const NO_MAJORITY_MARK: &str = "group.no-majority";
@@ -48,37 +49,47 @@ impl DiskStorage {
 impl JournalFile {
     /// Reads the whole journal. Returns `None` if the file does not exist.
     pub fn read(&self) -> io::Result<Option<Vec<u8>>> {
-        let path = self.directory.path().join(JOURNAL);
+        self.read_file(JOURNAL)
+    }
+
+    /// Reads the whole retired journal. The result is empty if there is none.
+    pub fn read_retired(&self) -> io::Result<Vec<u8>> {
+        Ok(self.read_file(RETIRED_JOURNAL)?.unwrap_or_default())
+    }
+
+    fn read_file(&self, name: &str) -> io::Result<Option<Vec<u8>>> {
+        let path = self.directory.path().join(name);
         match fs::read(&path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
             other => other.at(&path).map(Some),
         }
     }
 
-    /// Durably removes the journal, if it exists, and leaves a marker file which says that the node once had one. Returns whether
-    /// the marker exists.
-    pub fn remove(&self) -> io::Result<bool> {
+    /// Durably retires the journal, if it exists. Returns whether the node once had a journal. Works on a full disk.
+    pub fn retire(&self) -> io::Result<bool> {
         let directory = self.directory.path();
-        let path = directory.join(JOURNAL);
-        let mark = directory.join(DELETED_MARK);
-        if fs::exists(&path).at(&path)? {
-            // Renames the journal to make the marker, because a rename works on a full disk, while creating a file may not.
-            fs::rename(&path, &mark).at(&path)?;
+        if self.has(JOURNAL)? {
+            let path = directory.join(JOURNAL);
+            fs::rename(&path, directory.join(RETIRED_JOURNAL)).at(&path)?;
             files::sync_dir(directory)?;
-            fs::write(&mark, []).at(&mark)?;
         }
-        fs::exists(&mark).at(&mark)
+        self.has(RETIRED_JOURNAL)
     }
 
-    /// Removes the marker file that [`remove`](Self::remove) has left, if there is one.
-    pub fn clear_deleted_mark(&self) -> io::Result<()> {
-        files::remove_file(&self.directory.path().join(DELETED_MARK))
+    /// Deletes the retired journal, if there is one. With `keeps_mark`, only empties it.
+    pub fn clear_retired(&self, keeps_mark: bool) -> io::Result<()> {
+        let path = self.directory.path().join(RETIRED_JOURNAL);
+        if keeps_mark && self.has(RETIRED_JOURNAL)? {
+            fs::write(&path, []).at(&path)
+        } else {
+            files::remove_file(&path)
+        }
     }
 
     /// Whether the node may have run with settings that require a quorum. That is so if it has or once had a journal, and the marker
     /// file `group.no-majority` does not exist.
     pub fn may_have_needed_majority(&self) -> io::Result<bool> {
-        Ok((self.has(JOURNAL)? || self.has(DELETED_MARK)?) && !self.has(NO_MAJORITY_MARK)?)
+        Ok((self.has(JOURNAL)? || self.has(RETIRED_JOURNAL)?) && !self.has(NO_MAJORITY_MARK)?)
     }
 
     /// Stores whether the node's settings require a quorum. Works on a full disk: if the marker file can't be written now, the next

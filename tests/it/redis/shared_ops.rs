@@ -1,17 +1,17 @@
 //! Short writes of several clients share an op, and each still has its own reply, refusal and events.
 
-use std::thread::available_parallelism;
-
+use causeway_testkit::Process;
 use causeway_testkit::redis::events::Listener;
+use causeway_testkit::redis::ordered::OrderedNodes;
 use causeway_testkit::redis::{Client, RedisNode, assert_error, cluster, encode, fill, start_with_full_disk, strings};
 use itertools::Itertools;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 const ROUNDS: usize = 20;
 
-/// Returns enough clients that each serving thread has many.
+/// Returns enough clients that many write at the same time.
 fn connect(port: u16) -> Vec<Client> {
-    (0..24 * available_parallelism().unwrap().get().min(16)).map(|_| Client::connect(port)).collect()
+    (0..48).map(|_| Client::connect(port)).collect()
 }
 
 /// Lets each client send the command for its number before any reads its reply.
@@ -107,4 +107,58 @@ async fn a_full_disk_refuses_only_the_writes_among_deletes() {
         }
     }
     assert_eq!(node.client().call("DBSIZE"), count / 2);
+}
+
+async fn ops_of(node: &Process) -> usize {
+    node.api.metric("causeway_commit_ops_sum").await.unwrap() as usize
+}
+
+fn sorted_numbers(replies: Vec<Value>) -> Vec<u64> {
+    replies.iter().map(|reply| reply.as_u64().or_else(|| reply.as_str()?.parse().ok()).unwrap()).sorted().collect()
+}
+
+#[tokio::test]
+async fn commands_for_one_key_share_ops_on_a_single_node_without_events() {
+    for (events, shares) in [("", true), ("EA", false)] {
+        let node = RedisNode::start(&[]).await;
+        let mut clients = connect(node.port);
+        clients[0].ask(&[b"CONFIG", b"SET", b"notify-keyspace-events", events.as_bytes()]);
+        let count = clients.len();
+        for round in 0..ROUNDS {
+            let from = |first: usize| Vec::from_iter((first..first + count).map(|number| number as u64));
+            assert_eq!(sorted_numbers(at_once(&mut clients, |_| "INCR n".into())), from(round * count + 1));
+            assert_eq!(sorted_numbers(at_once(&mut clients, |client| format!("LPUSH jobs {client}"))), from(1));
+            assert_eq!(sorted_numbers(at_once(&mut clients, |_| "RPOP jobs".into())), from(0));
+        }
+        assert_eq!(ops_of(&node.process).await < 3 * ROUNDS * count, shares, "with the events '{events}'");
+        clients[0].expect("GET n; EXISTS jobs", json!([(ROUNDS * count).to_string(), 0]));
+    }
+}
+
+#[tokio::test]
+async fn a_failing_command_changes_nothing_for_the_others_of_its_key() {
+    let node = RedisNode::start(&[]).await;
+    let mut clients = connect(node.port);
+    clients[0].call("SET n 0");
+    for _ in 0..ROUNDS {
+        let replies = at_once(&mut clients, |client| ["INCR n", "LPUSH n v"][client % 2].into());
+        replies.iter().skip(1).step_by(2).for_each(|reply| assert_error(reply, "WRONGTYPE"));
+    }
+    assert_eq!(clients[0].call("GET n"), (ROUNDS * clients.len() / 2).to_string());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn ordered_writes_share_ops_unless_their_client_must_recognize_its_own() {
+    let nodes = OrderedNodes::start(&[]).await;
+    let mut clients = connect(nodes.ports[nodes.followers[0]]);
+    for (prepare, shares) in [("PING", true), ("HELLO 3; CLIENT TRACKING ON NOLOOP", false)] {
+        clients.iter_mut().for_each(|client| drop(client.call(prepare)));
+        let before = ops_of(&nodes.cluster.nodes[nodes.followers[0]]).await;
+        for round in 1..=ROUNDS {
+            let sums = at_once(&mut clients, |client| format!("INCR {shares}{client}"));
+            assert!(sums.iter().all(|sum| sum == round), "{sums:?}");
+        }
+        let ops = ops_of(&nodes.cluster.nodes[nodes.followers[0]]).await - before;
+        assert_eq!(ops < ROUNDS * clients.len(), shares, "{ops} ops after {prepare}");
+    }
 }

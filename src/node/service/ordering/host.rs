@@ -74,9 +74,9 @@ impl GroupHost for NodeHost {
         async move { _ = self.admission.prepare(Demand::of_committed(&ops), &mut Permit::default()).await }.boxed()
     }
 
-    fn deliver(&self, primary: NodeId, ops: Vec<Arc<Op>>) -> bool {
+    fn deliver(&self, primary: NodeId, ops: Vec<Arc<Op>>, may_skip_sync: bool) -> bool {
         self.admission.admit_now(Demand::of_committed(&ops)).is_ok()
-            && self.inbox.send(Command::Input(Input::Committed { primary, ops })).is_ok()
+            && self.inbox.send(Command::Input(Input::Committed { primary, ops, may_skip_sync })).is_ok()
     }
 
     fn hurry(&self) {

@@ -1,4 +1,4 @@
-//! The workers of a node that has caches: they sync the log, watch the disk, count the size, evict, and clean up.
+//! The workers of a node that has caches: they watch the disk, count the size, evict, and clean up.
 
 mod clean_up;
 mod eviction;
@@ -10,7 +10,6 @@ use std::time::{Duration, Instant};
 
 use causeway_protocol::replica::{CacheCapacity, Input};
 use causeway_util::background::{Worker, WorkerState};
-use tokio::sync::Notify;
 use tokio::task::spawn_blocking;
 
 use self::clean_up::CleanUpWorker;
@@ -18,9 +17,6 @@ use self::eviction::EvictionWorker;
 use crate::handle::NodeHandle;
 use crate::observer::Observer;
 
-/// The pause between two syncs of the log. Including the time of the sync itself, a power failure loses less than a second of
-/// writes.
-const SYNC_INTERVAL: Duration = Duration::from_millis(500);
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 /// After a scan that counts the size of the caches, the next scan waits this many times as long as that scan took.
 const COUNT_PAUSE_FACTOR: u32 = 10;
@@ -41,34 +37,10 @@ pub(super) fn spawn_workers(node: &NodeHandle, observer: Arc<dyn Observer>) {
     if node.caches().configured().has(0) {
         tracing::warn!("database 0 is a cache (CAUSEWAY_REDIS_CACHE), so the keys of the HTTP API are evicted, too");
     }
-    LogSyncWorker { node: node.clone() }.spawn();
     HeadroomWorker { node: node.clone(), next_shrink: Instant::now() }.spawn();
     CacheSizeWorker { node: node.clone(), next_count: Instant::now() }.spawn();
     EvictionWorker::new(node.clone(), observer).spawn();
     CleanUpWorker { node: node.clone() }.spawn();
-}
-
-/// Syncs the ops whose commits have skipped the sync.
-struct LogSyncWorker {
-    node: NodeHandle,
-}
-
-impl Worker for LogSyncWorker {
-    const NAME: &str = "the sync of the log";
-
-    async fn work(&mut self) -> WorkerState {
-        let view = self.node.view();
-        let syncing = self.node.clone();
-        // A failed sync needs no handling here: the store's next check makes the node read-only.
-        if view.synced.is_some() && matches!(spawn_blocking(move || syncing.disk().sync_log()).await, Ok(Ok(()))) {
-            self.node.shared.inbox.feed(Input::Synced(view.after_sync()));
-        }
-        WorkerState::Idle(SYNC_INTERVAL)
-    }
-
-    fn wakeup(&self) -> Option<&Notify> {
-        Some(&self.node.views().sync_requests)
-    }
 }
 
 /// Lowers the size limit of the caches while the disk's free space is close to the *headroom*: the space that must stay free for

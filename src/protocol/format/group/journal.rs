@@ -7,7 +7,7 @@
 use bytes::Bytes;
 use minicbor::{Decode, Encode};
 
-use super::{Ballot, GroupEntry, GroupSnapshot, VoterId, long_ops};
+use super::{Ballot, GroupEntry, GroupEntryId, GroupSnapshot, VoterId, long_ops};
 use crate::format::{FormatError, dto};
 
 const WHAT: &str = "record of the group's journal";
@@ -37,6 +37,10 @@ pub struct JournalRecord {
     pub first: u64,
     #[n(6)]
     pub entries: Vec<GroupEntry>,
+    /// The last entry whose ops this node may show before its store has synced them. After a crash, the node must recover the
+    /// entries up to this one. `None` if `applied` includes all such entries. Releases up to 0.8.0 ignore this field.
+    #[n(7)]
+    pub recovery_limit: Option<GroupEntryId>,
 }
 
 /// Encodes the record as a list of buffers. Long ops are shared, and not copied.

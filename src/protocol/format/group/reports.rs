@@ -121,6 +121,10 @@ pub struct VoterReport {
     /// The peers that have told the node that they have no Redis port.
     #[cbor(n(20), default, skip_if = "Vec::is_empty")]
     pub http_only_peers: Vec<NodeId>,
+    /// Whether the node's peers may apply entries before they have synced the ops. The node must then ask them for a sync in `WAIT`,
+    /// and must not send a batch again that they could recover. Release 0.8.0 does neither, nor does a node that requires a quorum.
+    #[cbor(n(21), skip_if = "std::ops::Not::not")]
+    pub allows_early_apply: bool,
 }
 
 impl VoterReport {

@@ -25,10 +25,12 @@ impl Link {
         self.caches = peer_state.filter(|peer_state| is_current(peer_state, log)).map(|peer_state| peer_state.caches);
     }
 
-    /// Whether the peer has cache databases, and so may have commits that are not synced.
-    pub(super) fn has_caches(&self) -> bool {
-        let reported = self.progress.as_ref().map(|progress| progress.peer_state.caches).or(self.caches);
-        reported.is_some_and(|caches| !caches.databases.is_empty())
+    /// Whether the peer may have commits that are not synced, because it has cache databases or ops of the consensus group.
+    pub(super) fn may_skip_syncs(&self) -> bool {
+        let peer_state = self.progress.as_ref().map(|progress| &progress.peer_state);
+        let caches = peer_state.map(|peer_state| peer_state.caches).or(self.caches);
+        caches.is_some_and(|caches| !caches.databases.is_empty())
+            || peer_state.is_some_and(|peer_state| peer_state.vector.entries_of(NodeId::GROUP).next().is_some())
     }
 }
 

@@ -12,7 +12,8 @@ mod merge;
 pub use incoming::{IncomingState, InvalidState, TransferredState};
 pub use merge::{LEAP, StateMerge};
 
-use super::effect::{Effect, InstalledState, LinkView, View};
+use super::effect::{Effect, InstalledState};
+use super::view::{LinkView, View};
 use super::{KeyStates, Replica};
 use crate::causality::{Dot, VersionVector};
 
@@ -31,6 +32,7 @@ impl Replica {
         self.links.record_ops(&self.log);
         self.statistics.installations += 1;
         self.keys.clear();
+        self.tentative = None;
         self.deferred.restart();
         self.retry_buffered_ops(states, effects);
         self.links.make_all_due();

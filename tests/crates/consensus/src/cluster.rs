@@ -72,6 +72,7 @@ pub(crate) fn play(schedule: &Schedule, is_traced: bool) -> Record {
                 cluster.bring_back_removed_nodes();
             }
             ScheduleKind::Links => cluster.play_link_faults(&schedule.steps),
+            ScheduleKind::PowerCuts => cluster.play_power_cuts(&schedule.steps),
             ScheduleKind::Superseded => cluster.play_superseded_group(&schedule.steps),
             ScheduleKind::Rivals => cluster.play_rival_groups(&schedule.steps),
             ScheduleKind::Undone => cluster.play_undone_removal(&schedule.steps),
@@ -182,6 +183,7 @@ impl Cluster {
         self.network.cuts.lock().retain(|cut| begin < cut.until);
         (0..MACHINES).for_each(|node| self.operate(node));
         self.record_edges();
+        self.judge_shown_ops();
         self.record_reachability();
         if begin.is_multiple_of(JUDGE_MS) {
             self.record_voters();
@@ -272,7 +274,8 @@ impl Cluster {
             violate("converges", "the nodes have the same ops, and different records".to_owned());
         }
         let mut views = self.list.iter().filter_map(|node| Some(self.machines[node].process()?.views.borrow().clone()));
-        if !self.history.lock().is_uncovered && !views.all(|view| has_one_line(&view)) {
+        let may_have_forked = self.history.lock().may_have_forked;
+        if !self.history.lock().is_uncovered && !may_have_forked && !views.all(|view| has_one_line(&view)) {
             violate("one-line", "the group has committed two ops of which neither follows the other".to_owned());
         }
         self.history.lock().judge(|key_set| commands::read(&volumes[0], key_set));

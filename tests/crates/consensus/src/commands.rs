@@ -56,6 +56,7 @@ pub(crate) fn batch(request: &Request) -> ForwardedBatch {
         trace: None,
         wants_debugger: false,
         absent: None,
+        may_share_op: None,
     }
 }
 
@@ -116,7 +117,7 @@ pub(crate) async fn on_entry(
         let records = tentative.over(&below);
         let mut keys = Keyspace::new(&records, LIMITS, staged.cluster_time).for_op(tentative.op());
         let (reply, local_sum) = execute(&mut keys, &request, command);
-        let write = Write { is_ordered: true, ..Write::new(keys.into_changes().expect(VALID)) };
+        let write = Write { is_ordered: true, may_share_op: true, ..Write::new(keys.into_changes().expect(VALID)) };
         if !write.is_empty() && (!process.takes_ops() || entry.write(write).is_err()) {
             return (Err(BatchOutcome::Declined), None);
         }
@@ -159,6 +160,10 @@ fn execute(keys: &mut Keyspace<'_>, request: &Request, command: Command) -> (Rep
     }
     if request.counts_runs {
         increment(keys, &runs_key(request, command)).expect(VALID);
+    }
+    if request.counts_runs && request.number.is_multiple_of(2) {
+        // This leaves the sum as it is, and puts the counter's record into the primary's tentative layer.
+        keys.add(LOCAL_COUNTER, keys.string(LOCAL_COUNTER).expect(VALID), 0).expect(VALID);
     }
     if request.is_large {
         set(keys, "padding", &[b'x'; PACKET_BYTES]).expect(VALID);

@@ -19,6 +19,15 @@ pub(crate) fn situations(kind: ScheduleKind) -> &'static [&'static str] {
             "history judged",
             "history excused",
         ],
+        ScheduleKind::PowerCuts => &[
+            "entry applied early",
+            "shown ops lost",
+            "recovered through a primary",
+            "recovered without a primary",
+            "retired journal recovered",
+            "batch sent again in a later term",
+            "history judged",
+        ],
         ScheduleKind::Superseded => &[
             "superseded group returns",
             "lost group writes",

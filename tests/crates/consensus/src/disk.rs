@@ -1,10 +1,11 @@
 //! A node's disk: its store and its journal. Writes take time, hang and fail, and a crash loses or tears those under way.
+//! A crash also loses the last commits that have skipped their sync.
 
 use std::collections::BTreeSet;
 use std::io;
 
 use causeway_consensus::JournalWrite;
-use causeway_protocol::causality::NodeId;
+use causeway_protocol::causality::{NodeId, VersionVector};
 use causeway_protocol::format::group::{VoterId, journal};
 use causeway_protocol::replica::{AgreedRemovals, LinkId};
 use parking_lot::{Mutex, RwLock};
@@ -39,6 +40,8 @@ pub(crate) struct StoredVoters {
 #[derive(Clone, Default)]
 pub(crate) struct Files {
     pub(crate) journal: Option<Vec<u8>>,
+    /// A journal that the node no longer uses, and has yet to recover ops from.
+    pub(crate) retired_journal: Option<Vec<u8>>,
     pub(crate) voters: Option<StoredVoters>,
     /// The term of the journal's ballot, and the index after its last entry.
     pub(crate) term: u64,
@@ -48,6 +51,8 @@ pub(crate) struct Files {
     refusing_peers: NodeSet,
     /// For the oracle, which must forget them with the disk.
     pub(crate) answered_ids: Vec<AnsweredId>,
+    /// Also for the oracle: the ops that the node has shown.
+    pub(crate) shown: VersionVector,
 }
 
 #[derive(Default)]
@@ -56,8 +61,15 @@ struct OpenWrites {
     journal: Option<JournalWrite>,
 }
 
+/// The store as of its last sync, and the commits since.
+struct UnsyncedCommits {
+    synced: Volume,
+    commits: Vec<Commit>,
+}
+
 #[derive(Default)]
 pub(crate) struct Disk {
+    unsynced: Mutex<Option<UnsyncedCommits>>,
     pub(crate) volume: RwLock<Volume>,
     pub(crate) files: Mutex<Files>,
     /// With its end.
@@ -89,16 +101,42 @@ impl Disk {
         !has(&[DiskFault::Failing])
     }
 
-    /// Returns whether the commit is durable.
+    /// Returns whether the commit has succeeded.
     pub(crate) async fn commit(&self, commit: Commit) -> bool {
+        let skips_sync = commit.skips_sync;
         self.open.lock().commit = Some(commit);
-        let succeeds = self.take_time(&[DiskFault::Slow], &[DiskFault::Hung, DiskFault::StoreStalled]).await;
+        let stopped_by = [DiskFault::Hung, DiskFault::StoreStalled];
+        let is_quick = skips_sync && self.fault().is_none_or(|fault| fault == DiskFault::SlowJournal);
+        let succeeds = is_quick || self.take_time(&[DiskFault::Slow], &stopped_by).await;
         count_if(!succeeds, "commit failed");
         // The next start decides about a commit that has failed.
         if let Some(commit) = self.open.lock().commit.take_if(|_| succeeds) {
-            self.volume.write().apply(&commit, 0);
+            let (mut volume, mut unsynced) = (self.volume.write(), self.unsynced.lock());
+            if skips_sync {
+                let first = || UnsyncedCommits { synced: volume.clone(), commits: Vec::new() };
+                unsynced.get_or_insert_with(first).commits.push(commit.clone());
+            } else {
+                *unsynced = None;
+            }
+            volume.apply(&commit, 0);
         }
         succeeds
+    }
+
+    /// Syncs the commits up to a position. Returns whether the sync has succeeded.
+    pub(crate) async fn sync(&self, through: u64) -> bool {
+        let succeeds = self.take_time(&[DiskFault::Slow], &[DiskFault::Hung]).await;
+        let mut unsynced = self.unsynced.lock();
+        if let Some(UnsyncedCommits { synced, commits }) = unsynced.as_mut().filter(|_| succeeds) {
+            commits.extract_if(.., |commit| commit.through <= through).for_each(|commit| synced.apply(&commit, 0));
+        }
+        succeeds
+    }
+
+    /// Syncs all commits, as a node does when it stops cleanly. That fails on a disk that hangs or fails.
+    pub(crate) fn sync_at_stop(&self) {
+        let works = !matches!(self.fault(), Some(DiskFault::Hung | DiskFault::Failing));
+        self.unsynced.lock().take_if(|_| works);
     }
 
     pub(crate) async fn write_journal(&self, write: JournalWrite) -> io::Result<()> {
@@ -115,11 +153,17 @@ impl Disk {
         Err(io::Error::other("the disk fails"))
     }
 
+    pub(crate) fn has_shown_ops(&self) -> bool {
+        let volume = self.volume.read();
+        self.files.lock().shown.entries().all(|dot| volume.has_op(dot))
+    }
+
     /// Decides what is left of the writes under way.
     pub(crate) fn lose_power(&self) {
         let OpenWrites { commit, journal } = std::mem::take(&mut *self.open.lock());
+        let has_all_commits = self.lose_unsynced_commits();
         match commit {
-            Some(commit) if fastrand::u32(..3) == 0 => self.volume.write().apply(&commit, 0),
+            Some(commit) if has_all_commits && fastrand::u32(..3) == 0 => self.volume.write().apply(&commit, 0),
             Some(_) => count("commit lost"),
             None => {}
         }
@@ -127,9 +171,24 @@ impl Disk {
             self.files.lock().interrupt(write);
         }
     }
+
+    /// Keeps only the first few of the unsynced commits. Returns whether these are all.
+    fn lose_unsynced_commits(&self) -> bool {
+        let Some(UnsyncedCommits { mut synced, commits }) = self.unsynced.lock().take() else { return true };
+        let kept = if fastrand::bool() { 0 } else { fastrand::usize(..=commits.len()) };
+        count_if(kept < commits.len(), "shown ops lost");
+        commits[..kept].iter().for_each(|commit| synced.apply(commit, 0));
+        *self.volume.write() = synced;
+        kept == commits.len()
+    }
 }
 
 impl Files {
+    pub(crate) fn retire_journal(&mut self) {
+        self.retired_journal = self.journal.take().or(self.retired_journal.take());
+        self.voters = None;
+    }
+
     /// `peers` has the node of each link.
     pub(crate) fn agreed_removals(&self, peers: &[usize]) -> AgreedRemovals {
         let links = (0..peers.len()).filter(|link| self.refusing_peers.has(peers[*link]));

@@ -40,6 +40,7 @@ impl Cluster {
         match action {
             Action::Crash => machine.crash(lasts),
             Action::CrashAll => self.machines.iter_mut().for_each(|machine| machine.crash(fastrand::u64(..=lasts))),
+            Action::CrashAllAndUnorder => self.crash_all_and_unorder(until),
             Action::Stop => machine.stop(lasts),
             Action::Freeze => machine.frozen_until = until,
             Action::Drain => machine.process().iter().for_each(|it| it.drains_until.store(until, Ordering::Relaxed)),
@@ -125,7 +126,22 @@ impl Cluster {
             Loss::Restored => machine.backup.0.clone(),
             Loss::SettingOff => machine.disk.volume.read().clone(),
         };
-        machine.replace_directory(volume, Files::default());
+        let mut files = Files::default();
+        if loss == Loss::SettingOff {
+            let old = machine.disk.files.lock();
+            (files.retired_journal, files.shown) =
+                (old.journal.clone().or(old.retired_journal.clone()), old.shown.clone());
+        }
+        machine.replace_directory(volume, files);
+    }
+
+    fn crash_all_and_unorder(&mut self, until: Millis) {
+        for machine in &mut self.machines {
+            machine.crash(fastrand::u64(..100));
+            (machine.unordered_until, machine.is_lost) = (until, machine.starts_at.is_some());
+        }
+        self.history.lock().may_write_unordered = true;
+        self.is_formed = false;
     }
 
     fn back_up(&mut self) {
@@ -139,9 +155,12 @@ impl Cluster {
         // Restored nodes know of no group, so they write locally beside a node without the setting.
         self.history.lock().may_write_unordered |= self.machines.iter().any(|machine| machine.unordered_until > now());
         count("all nodes restored");
+        self.machines.iter().for_each(|machine| machine.disk.sync_at_stop());
         self.machines.iter_mut().for_each(|machine| machine.crash(fastrand::u64(..=lasts)));
+        // A node gives a backup only after it has recovered from a crash.
+        let have_recovered = self.machines.iter().all(|machine| machine.disk.has_shown_ops());
         // After a lost disk, even fresh backups may lack an answered write: the other nodes may have that write only in their journals.
-        let has_all = is_fresh && !self.has_lost_disk;
+        let has_all = is_fresh && have_recovered && !self.has_lost_disk;
         if is_fresh {
             self.back_up();
         }

@@ -70,6 +70,8 @@ pub(crate) struct History {
     pub(crate) may_write_unordered: bool,
     /// Whether a fault has occurred that the design does not cover.
     pub(crate) is_uncovered: bool,
+    /// Whether a node has [recovered](crate::power_cuts) entries without a primary.
+    pub(crate) may_have_forked: bool,
     /// For each node, when a client last got replies to a large batch through a primary.
     pub(crate) last_answer: [Millis; MACHINES],
     /// For each node, when the last write was sent that has got its replies.
@@ -223,6 +225,14 @@ impl History {
         }
         self.end_key_sets();
         self.may_write_without_quorum = !is_connected;
+    }
+
+    /// Records that a node may apply an entry that was never committed.
+    pub(crate) fn excuse_open_writes(&mut self) {
+        self.may_have_forked = true;
+        for set in &mut self.key_sets {
+            set.is_excused |= set.operations.iter().any(|operation| operation.reply.is_none());
+        }
     }
 
     /// Checks the property [`once`](crate::links) on the state on which the nodes have converged.

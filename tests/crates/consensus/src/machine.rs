@@ -95,9 +95,7 @@ impl Machine {
     /// Does what a node asks for whose Raft has ended.
     pub(crate) fn remove_journal(&mut self) {
         self.crash(20);
-        let mut files = self.disk.files.lock();
-        files.journal = None;
-        files.voters = None;
+        self.disk.files.lock().retire_journal();
     }
 
     /// Returns the node that is a majority by itself, according to this machine's journal.
@@ -175,6 +173,7 @@ impl Machine {
         let Some(RunningProcess { process, stop: Some((deadline, down_ms)), .. }) = &self.running else { return };
         let is_idle = process.is_closed.load(Ordering::Relaxed) && process.open_writes.load(Ordering::Relaxed) == 0;
         if is_idle || now() >= *deadline {
+            self.disk.sync_at_stop();
             self.crash(*down_ms);
         }
     }

@@ -6,6 +6,7 @@
 //! - [`clients`] send [`commands`], and the [`history`] of their replies must be linearizable.
 //! - [`availability`] judges how soon there is a primary, and [`edges`] judges removed nodes, writes without a quorum and clocks.
 //! - [`links`] has the schedules for the default settings, and their oracle.
+//! - [`power_cuts`] has the schedules that lose unsynced ops, and their oracle.
 //! - [`returns`] has the schedules in which removed nodes are listed again.
 //! - The [`recorder`] has the trace, the violation and the [`coverage`].
 //!
@@ -47,6 +48,7 @@ mod links;
 mod machine;
 mod network;
 mod owner;
+mod power_cuts;
 mod process;
 mod recorder;
 mod returns;
@@ -67,7 +69,7 @@ use std::collections::BTreeMap;
 use std::process::ExitCode;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use clap::{Args, Parser};
+use clap::{Args, Parser, ValueEnum};
 use parking_lot::Mutex;
 use recorder::Record;
 use schedule::{Action, ScheduleKind};
@@ -240,7 +242,7 @@ fn print_fewer_steps(kind: ScheduleKind, seed: u64, property: &str) {
     println!("{} of its {steps} steps are enough. To see it happen:", needed.len());
     println!(
         "  simulate-consensus show {seed} --kind {} --only {}",
-        format!("{kind:?}").to_lowercase(),
+        kind.to_possible_value().expect("no kind is hidden").get_name(),
         needed.join(",")
     );
 }

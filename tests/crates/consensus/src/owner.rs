@@ -167,7 +167,7 @@ impl Owner {
 
     fn feed(&mut self, input: Input) {
         match &input {
-            Input::Persisted { .. } => self.is_committing = false,
+            Input::Persisted { .. } | Input::Stored { .. } => self.is_committing = false,
             Input::Answered { link, answer, .. } if let Some(awaited @ None) = self.awaited.get_mut(link.0) => {
                 *awaited = Some(answer.receiver.vector.clone());
             }
@@ -190,6 +190,7 @@ impl Owner {
             match effect {
                 Effect::Append(append) => self.staged.push(append),
                 Effect::Send(order) => self.send(order),
+                Effect::Sync => self.process.sync_requests.notify_one(),
                 Effect::Pushed { request, outcome } => {
                     let _ = self.pushes.remove(&request).expect("a push has one answer").send(outcome);
                 }
@@ -205,7 +206,12 @@ impl Owner {
             say(|| format!("has the ops {}", dots().join(" ")));
         }
         self.record_catch_up(&view);
-        self.process.disk.files.lock().store_removals(&view.agreed_removals, &self.process.peers);
+        let mut files = self.process.disk.files.lock();
+        files.store_removals(&view.agreed_removals, &self.process.peers);
+        if view.includes(&files.shown) {
+            files.shown.clone_from(&view.vector);
+        }
+        drop(files);
         self.views.send_replace(view.into());
     }
 
@@ -231,11 +237,13 @@ impl Owner {
             return;
         }
         self.is_committing = true;
-        let commit = Commit::new(std::mem::take(&mut self.staged), self.replica.checkpoint());
+        let mut commit = Commit::new(std::mem::take(&mut self.staged), self.replica.checkpoint());
+        commit.skips_sync = !self.replica.needs_sync();
         let (process, through) = (self.process.clone(), commit.through);
+        let success = if commit.skips_sync { Input::Stored { through } } else { Input::Persisted { through } };
         tokio::spawn(async move {
-            let is_durable = process.disk.commit(commit).await;
-            process.feed(if is_durable { Input::Persisted { through } } else { Input::PersistFailed });
+            let succeeds = process.disk.commit(commit).await;
+            process.feed(if succeeds { success } else { Input::PersistFailed });
         });
     }
 

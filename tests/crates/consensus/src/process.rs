@@ -9,7 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use causeway_consensus::{
     CallFailure, ConsensusGroup, GroupHost, GroupNetwork, GroupOptions, HostCondition, JournalWrite, PeerNews,
-    ReplicaTask, RunMode, WriteRoute,
+    ReplicaTask, RunMode, WriteRoute, recover_from_retired_journal,
 };
 use causeway_protocol::causality::{NodeId, VersionVector};
 use causeway_protocol::format::forwarding::{BatchOutcome, ForwardedBatch};
@@ -20,14 +20,15 @@ use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::{Notify, mpsc, watch};
 
 use crate::commands;
 use crate::disk::{Disk, DiskFault};
 use crate::history::History;
 use crate::network::{Message, MessageKind, Network};
 use crate::owner::{Owner, OwnerCommand, WallClock};
-use crate::recorder::{self, count, count_if, now, say, sleep, violate};
+use crate::power_cuts;
+use crate::recorder::{self, Millis, count, count_if, now, say, sleep, violate};
 use crate::schedule::{NodeSet, Settings};
 
 /// What the operator has configured.
@@ -68,6 +69,8 @@ pub(crate) struct Process {
     pub(crate) open_writes: AtomicUsize,
     /// Set at the end of a clean stop.
     pub(crate) is_closed: AtomicBool,
+    pub(crate) sync_requests: Notify,
+    pub(crate) started: Millis,
     inbox: mpsc::UnboundedSender<OwnerCommand>,
     taken_bundles: Mutex<BTreeSet<BatchId>>,
 }
@@ -111,11 +114,14 @@ impl Process {
             last_snapshot,
             open_writes,
             is_closed,
+            sync_requests: Notify::new(),
+            started: now(),
             inbox,
             taken_bundles,
         });
         let clock = WallClock::new(clock_error_ms, settings.has_rough_clocks);
         tokio::spawn(Owner::new(process.clone(), replica, publisher, clock).run(commands));
+        process.begin_to_sync_and_recover(configuration.is_ordered);
         if configuration.is_ordered {
             process.start_group(GroupOptions {
                 address: node.to_string(),
@@ -126,11 +132,38 @@ impl Process {
                 log_bytes: settings.log_bytes,
                 ..GroupOptions::new(node_id(node), fastrand::u64(..))
             });
-        } else {
-            let mut files = process.disk.files.lock();
-            (files.journal, files.voters) = (None, None);
         }
         process
+    }
+
+    /// Does the work of the node's `workers/log_sync.rs`, and recovers ops from a retired journal like its `ordering_setup.rs`.
+    fn begin_to_sync_and_recover(self: &Arc<Self>, is_ordered: bool) {
+        let process = self.clone();
+        tokio::spawn(async move {
+            loop {
+                let _ = tokio::time::timeout(Duration::from_millis(500), process.sync_requests.notified()).await;
+                let view = process.views.borrow().clone();
+                if view.synced.is_some() {
+                    let succeeds = process.disk.sync(view.position).await;
+                    process.feed(if succeeds { Input::Synced(view.after_sync()) } else { Input::PersistFailed });
+                }
+            }
+        });
+        let mut files = self.disk.files.lock();
+        if !is_ordered {
+            files.retire_journal();
+        }
+        let Some(journal) = files.retired_journal.clone() else { return };
+        let (process, host) = (self.clone(), Arc::new(SimulatedHost(Arc::downgrade(self))));
+        tokio::spawn(async move {
+            recover_from_retired_journal(GroupOptions::new(node_id(process.node), 0), host, &journal).await;
+            process.disk.files.lock().retired_journal = None;
+        });
+    }
+
+    pub(crate) fn is_recovering(&self) -> bool {
+        self.disk.files.lock().retired_journal.is_some()
+            || self.group.get().is_some_and(|group| *group.is_recovering().borrow())
     }
 
     fn start_group(self: &Arc<Self>, options: GroupOptions) {
@@ -257,8 +290,8 @@ impl Process {
         let read = record.entries.iter().filter_map(GroupEntry::writes).flat_map(|writes| writes.vector.entries());
         let mut needed = read.filter(|dot| dot.origin.node != NodeId::GROUP).chain(record.applied.vector.entries());
         let view = self.views.borrow();
-        if let Some(dot) = needed.find(|dot| !view.ancestry.covers(&view.vector, *dot)) {
-            self.break_promise(format!("writes a journal that depends on {dot}, which it lacks"));
+        if let Some(dot) = needed.find(|dot| !view.has_synced(*dot)) {
+            self.break_promise(format!("writes a journal that depends on {dot}, which it has not synced"));
         }
     }
 
@@ -321,7 +354,7 @@ impl SimulatedHost {
 
 impl GroupHost for SimulatedHost {
     fn sync(&self) {
-        unreachable!("these nodes have no caches, so each commit is synced");
+        self.process().sync_requests.notify_one();
     }
 
     fn views(&self) -> watch::Receiver<Arc<View>> {
@@ -340,10 +373,11 @@ impl GroupHost for SimulatedHost {
         Box::pin(async {})
     }
 
-    fn deliver(&self, primary: NodeId, ops: Vec<Arc<Op>>) -> bool {
+    fn deliver(&self, primary: NodeId, ops: Vec<Arc<Op>>, may_skip_sync: bool) -> bool {
         let process = self.process();
+        power_cuts::record_delivery(&process, may_skip_sync);
         count_if(!process.takes_ops(), "committed ops without room");
-        process.takes_ops().then(|| process.feed(Input::Committed { primary, ops })).is_some()
+        process.takes_ops().then(|| process.feed(Input::Committed { primary, ops, may_skip_sync })).is_some()
     }
 
     fn hurry(&self) {

@@ -122,6 +122,8 @@ pub(crate) enum Loss {
 pub(crate) enum Action {
     Crash,
     CrashAll,
+    /// Crashes all nodes, which then run without ordered databases for a while.
+    CrashAllAndUnorder,
     Stop,
     Freeze,
     Drain,
@@ -169,6 +171,8 @@ pub(crate) enum ScheduleKind {
     Faults,
     /// The default settings, with faults of the links and clean stops.
     Links,
+    /// The default settings, with crashes between the commit of an entry and the sync of its ops.
+    PowerCuts,
     /// Lost hosts return with a group that is superseded.
     Superseded,
     /// Lost hosts return, and neither group is superseded.
@@ -236,6 +240,7 @@ pub(crate) fn generate(kind: ScheduleKind, seed: u64) -> Schedule {
     match kind {
         ScheduleKind::Faults => generate_faults(seed),
         ScheduleKind::Links => links::generate(seed),
+        ScheduleKind::PowerCuts => crate::power_cuts::generate(seed),
         ScheduleKind::Superseded | ScheduleKind::Rivals | ScheduleKind::Undone => returns::generate(kind, seed),
     }
 }

@@ -50,7 +50,11 @@ impl FragileDisk {
     /// Gives the node a data directory on this disk. The node must create it, and the directory above it.
     pub fn attach(&self, launch: Launch) -> Launch {
         let launch = launch.preloading(&self.library).with_path("FRAGILE_DISK_RECORDS", &self.records());
-        launch.with_path("CAUSEWAY_DATA_DIR", &self.root().join("volume/data"))
+        launch.with_path("CAUSEWAY_DATA_DIR", &self.data_dir())
+    }
+
+    pub fn data_dir(&self) -> PathBuf {
+        self.root().join("volume/data")
     }
 
     pub fn killing_before(launch: Launch, sync: FatalSync) -> Launch {

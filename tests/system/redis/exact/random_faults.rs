@@ -32,6 +32,13 @@ async fn three_nodes_are_exact_through_each_kind_of_fault() {
     run(&THREE, &EXACT, FaultKind::ALL.len()).await;
 }
 
+/// Only without the majority setting do nodes show ops before they are synced.
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs root"]
+async fn three_nodes_with_default_settings_are_exact_through_each_kind_of_fault() {
+    run(&THREE, &[ORDERED], FaultKind::ALL.len()).await;
+}
+
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs root"]
 async fn endurance_three_nodes_are_exact() {
@@ -102,7 +109,7 @@ impl FaultRun {
             self.element_counts.faults.values().sum::<usize>(),
             ids
         );
-        let without_quorum_before = self.bed.times_logged(WROTE_WITHOUT_QUORUM);
+        let without_quorum_before = times_without_quorum(&self.bed);
         let workload = Workload::start(&self.bed, &ids, self.random.number());
         workload.until_progress_at_any(&ids).await;
 
@@ -166,7 +173,7 @@ impl FaultRun {
     async fn judge(&mut self, without_quorum_before: usize) {
         let bed = &self.bed;
         bed.until_converged().await;
-        if bed.times_logged(WROTE_WITHOUT_QUORUM) == without_quorum_before {
+        if times_without_quorum(bed) == without_quorum_before {
             bed.assert_linearizable().await;
             self.element_counts.checked_rounds += 1;
         } else {
@@ -175,6 +182,11 @@ impl FaultRun {
             self.element_counts.rounds_without_quorum += 1;
         }
     }
+}
+
+/// Counts the log lines in which a node says that it has written, or recovered writes, without a quorum.
+fn times_without_quorum(bed: &Testbed) -> usize {
+    bed.times_logged(WROTE_WITHOUT_QUORUM) + bed.times_logged("from this node's journal, without a primary")
 }
 
 /// Returns the members that no fault touches, if they are a majority.

@@ -84,7 +84,8 @@ async fn group_that_is_not_superseded_waits_for_the_operator() {
 
     bed.kill(&LOST);
     for id in LOST {
-        fs::remove_file(bed.volume(id).data().join("group")).unwrap();
+        let data = bed.volume(id).data();
+        fs::rename(data.join("group"), data.join("group.removed")).unwrap();
     }
     bed.run(&LOST).await;
     assert_one_group(&bed, 8).await;

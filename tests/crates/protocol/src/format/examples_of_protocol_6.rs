@@ -77,6 +77,7 @@ fn batch() -> ForwardedBatch {
         trace: examples::op().trace,
         absent: None,
         wants_debugger: false,
+        may_share_op: None,
     }
 }
 
@@ -133,7 +134,16 @@ pub(super) fn group_answers() -> Vec<GroupAnswer> {
 
 pub(super) fn journal_record() -> JournalRecord {
     let (ballot, applied) = (Some(BALLOT), snapshot());
-    JournalRecord { group: 42, own: voter(0), inviter: voter(1), ballot, applied, first: 10, entries: entries() }
+    JournalRecord {
+        group: 42,
+        own: voter(0),
+        inviter: voter(1),
+        ballot,
+        applied,
+        first: 10,
+        entries: entries(),
+        recovery_limit: None,
+    }
 }
 
 /// Returns a role report for each group state that a voter can have.

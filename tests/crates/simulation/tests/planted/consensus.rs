@@ -6,6 +6,7 @@ const CLUSTER_CLOCK: &str = "src/protocol/replica/cluster_clock.rs";
 const TENTATIVE: &str = "src/protocol/replica/tentative.rs";
 const CONTEXT: &str = "src/consensus/context.rs";
 const DRIVER: &str = "src/consensus/driver.rs";
+const EARLY_APPLY: &str = "src/consensus/early_apply.rs";
 const FORMING: &str = "src/consensus/rules/forming.rs";
 const GROUP: &str = "src/consensus/group.rs";
 const INBOUND: &str = "src/consensus/inbound.rs";
@@ -18,6 +19,7 @@ const MEMBER: &str = "src/consensus/member.rs";
 const MEMBERSHIP: &str = "src/consensus/rules/membership.rs";
 const OPEN_BATCHES: &str = "src/consensus/open_batches.rs";
 const PROPOSER: &str = "src/consensus/proposer.rs";
+const RECOVERY: &str = "src/consensus/recovery.rs";
 const REMOVALS: &str = "src/protocol/replica/members.rs";
 const REPORTS: &str = "src/consensus/reports.rs";
 const RIVALRY: &str = "src/consensus/rules/rivalry.rs";
@@ -28,9 +30,10 @@ const TERM: &str = "src/consensus/term.rs";
 const WATCHDOG: &str = "src/consensus/watchdog.rs";
 
 /// The bugs, and the options of the simulator that find them.
-pub(crate) const CONSENSUS_SUITES: [(&[Bug], &[&str]); 5] = [
+pub(crate) const CONSENSUS_SUITES: [(&[Bug], &[&str]); 6] = [
     (FAULTS_BUGS, &[]),
     (LINKS_BUGS, &["--kind", "links"]),
+    (POWER_CUT_BUGS, &["--kind", "power-cuts"]),
     (SUPERSEDED_BUGS, &["--kind", "superseded"]),
     (RIVALS_BUGS, &["--kind", "rivals"]),
     (UNDONE_BUGS, &["--kind", "undone"]),
@@ -55,11 +58,12 @@ const FAULTS_BUGS: &[Bug] = &[
     ),
     // Origin.
     bug("terms-share-an-incarnation", PROPOSER).replace("random: «context.random()» }", "7"),
-    bug("ops-of-a-term-share-an-id", TENTATIVE).replace("position: «self.writer.ops»", "0"),
+    bug("ops-of-a-term-share-an-id", TENTATIVE).replace("position: «self.writer.writes»", "0"),
     // Dependencies.
     bug("entry-taken-without-its-dependencies", INBOUND).replace("«has_dependencies(writes, before, view)»", "true"),
     bug("old-entry-forgets-its-ops", LOG).replace("let vector = «writes.vector_after()»", "writes.vector.clone()"),
-    bug("primary-lacks-the-dependencies", PROPOSER).replace("«context.until_on_disk(&writes.vector).await»", "()"),
+    bug("primary-lacks-the-dependencies", PROPOSER)
+        .replace("«context.until_on_disk(&writes.vector.above(&in_log).collect()).await»", "()"),
     bug("snapshot-taken-without-its-ops", INBOUND).replace(
         "«timeout(DEPENDENCY_TIMEOUT, member.state.context.until_on_disk(&snapshot.vector)).await.ok()?»",
         "()",
@@ -68,10 +72,10 @@ const FAULTS_BUGS: &[Bug] = &[
         .replace("«timeout(DEPENDENCY_TIMEOUT, self.context.until_has(&vector)).await.is_err()»", "false"),
     // Replies.
     bug("batch-sent-again-after-a-snapshot", OPEN_BATCHES)
-        .replace("self.clear(&mut table, &«BatchOutcome::InDoubt»)", "BatchOutcome::Declined"),
+        .replace("self.clear(&mut table, &«IN_DOUBT»)", "BatchEnd::Settled(BatchOutcome::Declined)"),
     bug("half-done-batch-sent-again", OPEN_BATCHES).replace("if «batch.is_half_done» {", "false"),
     bug("batch-sent-again-without-a-primary", OPEN_BATCHES)
-        .replace("self.clear(&mut self.table.lock(), &«BatchOutcome::InDoubt»)", "BatchOutcome::Declined"),
+        .replace("self.clear(&mut self.table.lock(), &«IN_DOUBT»)", "BatchEnd::Settled(BatchOutcome::Declined)"),
     bug("batch-sent-again-in-its-term", SUBMISSION).replace("if «attempt == 0» =>", "true"),
     bug("bundle-runs-twice", LEADERSHIP).replace("«self.is_new(first, settled_before)»", "true"),
     bug("batch-runs-in-a-later-term", MEMBER).replace("«it.term == term»", "true"),
@@ -115,6 +119,24 @@ const LINKS_BUGS: &[Bug] = &[
     bug("no-relay", REPORTS).replace("«peer.relays_to.contains(&target)»", "false"),
     bug("clean-stop-is-a-partition", MEMBERSHIP).replace("«is_one_of_two && has_stopping_voter»", "false"),
     bug("learner-stops-during-its-promotion", GROUP).replace("only != own && «may_be_promoted»", "false"),
+];
+
+const POWER_CUT_BUGS: &[Bug] = &[
+    // Several entries in flight, and shared ops.
+    bug("entry-ignores-those-in-flight", TENTATIVE)
+        .replace("«layer.keys.record_durable(first_position - 1)»", "layer.keys.clear()"),
+    bug("tentative-layer-hides-a-local-write", TENTATIVE)
+        .replace("«self.keys.overlay().get(&entry.key).is_none()»", "true"),
+    bug("writes-of-one-key-share-an-op", TENTATIVE).replace("| «has_key(key)»)", "false"),
+    // Early apply.
+    bug("entry-applied-early-beyond-the-limit", MACHINE).replace("is_small && «journal.recovers(last)»,", "true"),
+    bug("journal-drops-unsynced-entries", LOG).replace("if «view.has_synced_all(&self.applied.vector)» {", "true"),
+    bug("primary-applies-batches-of-others-early", EARLY_APPLY).replace("«ballot.candidate != log.own»", "true"),
+    bug("batch-sent-again-without-a-confirmation", EARLY_APPLY).replace("«leader.voter == log.own»", "true"),
+    // Recovery.
+    bug("node-serves-before-its-recovery", RECOVERY).replace("if «Some(last.id) <= applied» ||", "true"),
+    bug("recovery-does-not-wait-for-a-primary", RECOVERY).replace("else if «is_partitioned» {", "true"),
+    bug("retired-journal-not-recovered", RECOVERY).replace("«journal::decode(file).ok()»", "None"),
 ];
 
 const SUPERSEDED_BUGS: &[Bug] =
