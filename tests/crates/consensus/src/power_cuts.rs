@@ -52,13 +52,13 @@ fn episode(rng: &mut Rng, list: NodeSet) -> Vec<Step> {
         ],
         // Only one follower stores an entry. It restarts in a partition, and the primary returns without the entry.
         _ if list.len() == 3 => {
-            let first = Target::Node(list.iter().next().unwrap_or(0));
-            let mut others = list.iter().skip(1);
-            let [storing, third] = [others.next(), others.next()].map(|node| node.unwrap_or(0));
-            let storing = Target::Node(storing);
+            // The node with the lowest id founds the group, and is its first primary.
+            let nodes = Vec::from_iter(list.iter());
+            let [first, storing] = [nodes[0], nodes[1]].map(Target::Node);
+            let to_third = std::array::from_fn(|from| NodeSet::from_iter((from == nodes[0]).then_some(nodes[2])));
             vec![
                 step(0, soon, first, Action::Disk(DiskFault::Hung)),
-                step(0, soon, first, Action::Cut(LinkFault::Calls, CutShape::Toward(NodeSet::of(third)))),
+                step(0, soon, first, Action::Cut(LinkFault::Calls, CutShape::Any(to_third))),
                 step(soon, 20, first, Action::Crash),
                 step(soon, 20, storing, Action::Crash),
                 step(soon, PARTITION_MS, storing, isolate),
