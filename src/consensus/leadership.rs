@@ -50,7 +50,8 @@ impl Leadership {
         Self { term, is_open, context, jobs, taken, running_bytes }
     }
 
-    /// Starts the batches of a bundle. `proposed` has the ops of the primary's log, which each further entry can read.
+    /// Starts the batches of a bundle. `proposed` has the ops of the primary's log. Each further entry can read these, so a batch need
+    /// not wait until they are applied.
     pub(crate) async fn take(&self, bundle: ProposalBundle, mut proposed: VersionVector) -> GroupAnswer {
         let ProposalBundle { first, settled_before, vector, batches, .. } = bundle;
         if batches.iter().any(ForwardedBatch::needs_applied_ops) {

@@ -1,8 +1,8 @@
 //! Raft's state machine: passes the ops of committed entries to the replica, and then the outcomes to the waiting clients.
 //!
 //! An entry is *applied* when its ops, and all ops that its batches could read, are visible on this node. They are synced by then,
-//! unless the node [applies the entry early](crate::early_apply). Pushes may have brought these ops earlier. A snapshot contains no ops: [`inbound`](crate::inbound) accepts it only when the replica has
-//! all ops of its version vector.
+//! unless the node [applies the entry early](crate::early_apply). Pushes may have brought these ops earlier. A snapshot contains
+//! no ops: [`inbound`](crate::inbound) accepts it only when the replica has all ops of its version vector.
 
 use std::io;
 use std::sync::Arc;
@@ -93,8 +93,8 @@ fn lacks_ops(view: &View, writes: &EntryWrites) -> bool {
 }
 
 /// Applies entries that may be uncommitted: those of a group that [can never have a quorum again](crate::rules::forming), or those
-/// that this node must [recover](crate::recovery). Stops at the first entry that does not fit the store: either the store lacks the entry's dependencies, or the store
-/// has ops of the group that are neither in the entry nor among its dependencies.
+/// that this node must [recover](crate::recovery). Stops at the first entry that does not fit the store: either the store lacks
+/// the entry's dependencies, or the store has ops of the group that are neither in the entry nor among its dependencies.
 pub(crate) async fn apply_rest(context: &GroupContext, entries: Vec<GroupEntry>) {
     for entry in entries {
         let view = context.replica_view();
