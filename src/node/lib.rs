@@ -25,7 +25,8 @@
 //! | [`mod@start`] | builds all of these |
 //!
 //! Promises: a write is acknowledged only when it is durable; the published view never runs ahead of the disk, except in
-//! [`caches`] and for ops that the Raft journal has; there are limits on what waits ([`AdmissionLimit`]) and on how full writes make the disk ([`DiskReserveReached`]).
+//! [`caches`] and for ops that the Raft journal has; there are limits on what waits ([`AdmissionLimit`]) and on how full writes
+//! make the disk ([`DiskReserveReached`]).
 //! This crate must not know HTTP, sockets or telemetry.
 
 mod admission;
