@@ -91,6 +91,7 @@ step_python() {
   ruff check tests/suites
   ruff format --check tests/suites
   (cd examples/shop && ruff check && ruff format --check && mypy)
+  (cd benches/python && ruff check && ruff format --check && mypy)
   CAUSEWAY_BINARY=$target/debug/causeway check_python clients/python
 }
 
