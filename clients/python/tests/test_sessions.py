@@ -4,6 +4,7 @@ import asyncio
 import json
 from collections.abc import Iterable, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from dataclasses import replace
 
 import pytest
 
@@ -210,7 +211,8 @@ def test_answer_from_a_non_node_is_an_error(shared: Cluster, key: str) -> None:
     with Client(f"{shared.urls[0]}/elsewhere") as client, pytest.raises(Problem, match="/problems/not-found"):
         client.session().read(key)
     with Client(shared.urls[0]) as client:
-        client._settings.nodes.urls = (shared.urls[0] + "/livez?",)
+        addresses = client._settings.nodes.addresses
+        addresses[shared.urls[0]] = replace(addresses[shared.urls[0]], prefix="/livez?")
         session = client.session()
         with pytest.raises(BadAnswer, match="no causal context"):
             list(session.keys())

@@ -1,14 +1,13 @@
-"""The client for asyncio: its interface, and its I/O with `httpx.AsyncClient`."""
+"""The client for asyncio."""
 
 from __future__ import annotations
 
 import asyncio
 from typing import TYPE_CHECKING, Self
 
-import httpx
-
 from causeway_client import _driver
 from causeway_client._calls import Settings
+from causeway_client._http import tls_context
 from causeway_client._nodes import Nodes
 from causeway_client._sessions import SessionCore, WriteOptions
 from causeway_client._watches import WatchCore
@@ -19,7 +18,7 @@ if TYPE_CHECKING:
 
     from causeway_client._errors import OutcomeUnknown
     from causeway_client._sessions import Acks, Merge, Replaces
-    from causeway_client._steps import Program, Request, Result
+    from causeway_client._steps import Program, Result
     from causeway_client._values import Deleted, Element, Event, Item, Siblings, Value, Written
 
 
@@ -37,8 +36,11 @@ class AsyncClient:
         connect_timeout: float = 1.0,
         wait: float = 2.0,
     ) -> None:
+        # aiohttp is slow to import, and `Client` does not need it.
+        from causeway_client._async_http import AsyncPool  # noqa: PLC0415
+
         self._settings = Settings(Nodes(nodes), token, timeout, attempt_timeout, connect_timeout, wait)
-        self._http = httpx.AsyncClient(**_driver.client_options(self._settings.nodes.urls, verify))
+        self._pool = AsyncPool(tls_context(self._settings.nodes.addresses.values(), verify=verify))
 
     def session(self, context: str | None = None) -> AsyncSession:
         """Begin a session, or go on with one by the `context` that it had."""
@@ -58,7 +60,7 @@ class AsyncClient:
 
     async def aclose(self) -> None:
         """End all connections."""
-        await self._http.aclose()
+        await self._pool.close()
 
     async def __aenter__(self) -> Self:
         return self
@@ -67,7 +69,7 @@ class AsyncClient:
         await self.aclose()
 
     async def _run(self, program: Program[Result]) -> Result:
-        return await _driver.run(program, _Connection(self._http), self._settings.clock)
+        return await _driver.run(program, self._pool.transport(), self._settings.clock)
 
 
 class AsyncSession:
@@ -212,7 +214,7 @@ class AsyncWatch:
     """Events, one after the other, as `Watch` has them. Whoever waits for one may be cancelled: none is lost."""
 
     def __init__(self, client: AsyncClient, core: WatchCore) -> None:
-        self._driver = _driver.WatchDriver(core, _Connection(client._http))  # noqa: SLF001
+        self._driver = _driver.WatchDriver(core, client._pool.transport())  # noqa: SLF001
 
     @property
     def cursor(self) -> str | None:
@@ -229,37 +231,10 @@ class AsyncWatch:
 
     async def aclose(self) -> None:
         """End it."""
-        await self._driver.close()
+        self._driver.close()
 
     async def __aenter__(self) -> Self:
         return self
 
     async def __aexit__(self, *_: object) -> None:
         await self.aclose()
-
-
-class _Connection:
-    """A `_driver.Connection` that suspends its task."""
-
-    def __init__(self, http: httpx.AsyncClient) -> None:
-        self._http = http
-        self._response: httpx.Response | None = None
-        self._chunks: AsyncIterator[bytes] | None = None
-
-    async def sleep(self, seconds: float) -> None:
-        await asyncio.sleep(seconds)
-
-    async def open(self, request: Request) -> httpx.Response:
-        self._response = await self._http.send(_driver.request_of(self._http, request), stream=True)
-        self._chunks = self._response.aiter_raw()
-        return self._response
-
-    async def read(self) -> bytes:
-        if self._chunks is None:
-            raise RuntimeError("nothing was opened")
-        return await anext(self._chunks, b"")
-
-    async def close(self) -> None:
-        response, self._response, self._chunks = self._response, None, None
-        if response is not None:
-            await response.aclose()

@@ -102,13 +102,16 @@ class Call:
         left = max(deadline - settings.clock(), 0.0)
         wait = max(min(self.wait or 0.0, left - min(RETURN_TRIP_SECONDS, left / 4)), 0.0)
         headers = settings.headers() | dict(self.headers)
+        address = settings.nodes.addresses[url]
+        if address.authorization is not None:
+            headers["authorization"] = address.authorization
         if self.wait is not None:
             headers["prefer"] = f"wait={wait:.3f}"
         if self.body:
             headers["content-type"] = "application/json"
         answer_within = max(min(max(settings.attempt_timeout, wait + RETURN_TRIP_SECONDS), left), 0.001)
         connect_within = min(settings.connect_timeout, answer_within)
-        return Request(self.method, url + self.path, headers, self.body, connect_within, answer_within, deadline)
+        return Request(self.method, address, self.path, headers, self.body, connect_within, answer_within, deadline)
 
 
 class Verdict(Enum):

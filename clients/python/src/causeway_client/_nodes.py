@@ -1,11 +1,12 @@
 """Which node to ask: what is known of the nodes' health, and the tries of one call."""
 
+from base64 import b64encode
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
-from urllib.parse import urlsplit
+from urllib.parse import quote, unquote, urlsplit
 
 from causeway_client._errors import CausewayError, ContextNotReached, Problem, Unreachable
-from causeway_client._steps import Failure, Pause
+from causeway_client._steps import Address, Failure, Pause
 
 Clock = Callable[[], float]
 
@@ -15,11 +16,19 @@ FIRST_OUTAGE_SECONDS = 1.0
 LONGEST_OUTAGE_SECONDS = 30.0
 
 
-def _base(url: str) -> str:
+def _address(url: str) -> Address:
     parts = urlsplit(url)
     if parts.scheme not in ("http", "https") or not parts.hostname or parts.query or parts.fragment:
         raise ValueError(f"{url!r} is not the URL of a node, such as http://127.0.0.1:8000")
-    return url.rstrip("/")
+    tls = parts.scheme == "https"
+    port = (443 if tls else 80) if parts.port is None else parts.port
+    origin = f"{parts.scheme}://{parts.netloc.rpartition('@')[2]}"
+    prefix = quote(parts.path.rstrip("/"), safe="/%:@!$&'()*+,;=")
+    authorization = None
+    if parts.username or parts.password:
+        credentials = unquote(f"{parts.username}:{parts.password or ''}")
+        authorization = f"Basic {b64encode(credentials.encode()).decode()}"
+    return Address(tls, parts.hostname.encode("idna").decode(), port, origin, prefix, authorization)
 
 
 class Nodes:
@@ -30,7 +39,8 @@ class Nodes:
 
     def __init__(self, urls: str | Sequence[str]) -> None:
         given = [urls] if isinstance(urls, str) else urls
-        self.urls = tuple(dict.fromkeys(_base(url) for url in given))
+        self.addresses = {url.rstrip("/"): _address(url) for url in given}
+        self.urls = tuple(self.addresses)
         if not self.urls:
             raise ValueError("no node is given")
         self._away: dict[tuple[str, bool], tuple[float, int]] = {}

@@ -5,10 +5,25 @@ return a result. They decide on requests, retries and waits, and do no I/O. `_dr
 """
 
 from collections.abc import Generator, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import TypeAlias, TypeVar
 
 from causeway_client._values import Event
+
+
+@dataclass(frozen=True, slots=True, eq=False)
+class Address:
+    """The parts of a node's URL. `origin` is its scheme, host and port, and `prefix` its path.
+
+    `authorization` is the header for a user and a password in the URL.
+    """
+
+    tls: bool
+    host: str
+    port: int
+    origin: str
+    prefix: str
+    authorization: str | None = field(repr=False)
 
 
 @dataclass(frozen=True, slots=True)
@@ -16,12 +31,18 @@ class Request:
     """A request to one node. Times are in seconds; `deadline` is by the core's clock."""
 
     method: str
-    url: str
+    address: Address
+    path: str
     headers: Mapping[str, str]
     body: bytes
     connect_within: float
     answer_within: float
     deadline: float
+
+    @property
+    def url(self) -> str:
+        """The whole URL, without a user and a password."""
+        return self.address.origin + self.address.prefix + self.path
 
 
 @dataclass(frozen=True, slots=True)

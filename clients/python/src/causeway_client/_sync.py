@@ -1,4 +1,4 @@
-"""The client for threads: its interface, and its I/O with `httpx.Client`.
+"""The client for threads.
 
 Both clients spell out their methods, so that type checkers, `help` and mocks see real signatures and real coroutine
 functions. The methods only pass their arguments on to the shared core.
@@ -7,16 +7,15 @@ functions. The methods only pass their arguments on to the shared core.
 from __future__ import annotations
 
 import threading
-import time
 from contextlib import contextmanager
 from typing import TYPE_CHECKING, Self
 
-import httpx
-
 from causeway_client import _driver
 from causeway_client._calls import Settings
+from causeway_client._http import tls_context
 from causeway_client._nodes import Nodes
 from causeway_client._sessions import SessionCore, WriteOptions
+from causeway_client._sync_http import SyncPool, SyncTransport
 from causeway_client._watches import WatchCore
 
 if TYPE_CHECKING:
@@ -25,7 +24,7 @@ if TYPE_CHECKING:
 
     from causeway_client._errors import OutcomeUnknown
     from causeway_client._sessions import Acks, Merge, Replaces
-    from causeway_client._steps import Program, Request, Result
+    from causeway_client._steps import Program, Result
     from causeway_client._values import Deleted, Element, Event, Item, Siblings, Value, Written
 
 
@@ -50,7 +49,7 @@ class Client:
         wait: float = 2.0,
     ) -> None:
         self._settings = Settings(Nodes(nodes), token, timeout, attempt_timeout, connect_timeout, wait)
-        self._http = httpx.Client(**_driver.client_options(self._settings.nodes.urls, verify))
+        self._pool = SyncPool(tls_context(self._settings.nodes.addresses.values(), verify=verify))
 
     def session(self, context: str | None = None) -> Session:
         """Begin a session, or go on with one by the `context` that it had."""
@@ -74,7 +73,7 @@ class Client:
 
     def close(self) -> None:
         """End all connections."""
-        self._http.close()
+        self._pool.close()
 
     def __enter__(self) -> Self:
         return self
@@ -83,7 +82,7 @@ class Client:
         self.close()
 
     def _run(self, program: Program[Result]) -> Result:
-        return _complete(_driver.run(program, _Connection(self._http), self._settings.clock))
+        return _complete(_driver.run(program, SyncTransport(self._pool), self._settings.clock))
 
 
 class Session:
@@ -271,7 +270,7 @@ class Watch:
     """
 
     def __init__(self, client: Client, core: WatchCore) -> None:
-        self._driver = _driver.WatchDriver(core, _Connection(client._http))  # noqa: SLF001
+        self._driver = _driver.WatchDriver(core, SyncTransport(client._pool))  # noqa: SLF001
 
     @property
     def cursor(self) -> str | None:
@@ -288,38 +287,13 @@ class Watch:
 
     def close(self) -> None:
         """End it."""
-        _complete(self._driver.close())
+        self._driver.close()
 
     def __enter__(self) -> Self:
         return self
 
     def __exit__(self, *_: object) -> None:
         self.close()
-
-
-class _Connection:
-    """A `_driver.Connection` that blocks its thread, and never suspends."""
-
-    def __init__(self, http: httpx.Client) -> None:
-        self._http = http
-        self._response: httpx.Response | None = None
-        self._chunks: Iterator[bytes] = iter(())
-
-    async def sleep(self, seconds: float) -> None:
-        time.sleep(seconds)  # noqa: ASYNC251
-
-    async def open(self, request: Request) -> httpx.Response:
-        self._response = self._http.send(_driver.request_of(self._http, request), stream=True)
-        self._chunks = self._response.iter_raw()
-        return self._response
-
-    async def read(self) -> bytes:
-        return next(self._chunks, b"")
-
-    async def close(self) -> None:
-        response, self._response, self._chunks = self._response, None, iter(())
-        if response is not None:
-            response.close()
 
 
 def _complete(coroutine: Coroutine[None, None, Result]) -> Result:
@@ -329,4 +303,4 @@ def _complete(coroutine: Coroutine[None, None, Result]) -> Result:
     except StopIteration as end:
         result: Result = end.value
         return result
-    raise AssertionError("a blocking connection has suspended")
+    raise AssertionError("a blocking transport has suspended")
