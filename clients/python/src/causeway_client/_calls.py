@@ -22,6 +22,7 @@ LONGEST_TIMEOUT_SECONDS = 300.0
 # What is left for the way back, when a node may wait.
 RETURN_TRIP_SECONDS = 1.0
 USER_AGENT = "causeway-client/0.9.0"
+CONTEXT_HEADER = "causal-context"
 _VISIBLE = re.compile("[!-~]+")
 
 
@@ -76,7 +77,7 @@ def check_header(what: str, text: str, problem: str) -> None:
         raise errors.problem("this client", 400, members)
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class Write:
     """What makes a call a write: its values and the name that it goes by."""
 
@@ -86,7 +87,7 @@ class Write:
     pinned: str | None = None
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class Call:
     """A call, whichever node it goes to. `wait`: how long a node may wait, if it may have to."""
 
@@ -97,11 +98,17 @@ class Call:
     wait: float | None = None
     write: Write | None = None
 
+    def with_context(self, context: str) -> "Call":
+        """Copy it, with a causal context."""
+        headers = {**self.headers, CONTEXT_HEADER: context}
+        return Call(self.method, self.path, headers, self.body, self.wait, self.write)
+
     def request(self, settings: Settings, url: str, deadline: float) -> Request:
         """Make its request to one node."""
         left = max(deadline - settings.clock(), 0.0)
         wait = max(min(self.wait or 0.0, left - min(RETURN_TRIP_SECONDS, left / 4)), 0.0)
-        headers = settings.headers() | dict(self.headers)
+        headers = settings.headers()
+        headers.update(self.headers)
         address = settings.nodes.addresses[url]
         if address.authorization is not None:
             headers["authorization"] = address.authorization
@@ -115,9 +122,8 @@ class Call:
 
 
 class Verdict(Enum):
-    """What to do after an answer."""
+    """What to do after an answer that is no success."""
 
-    DONE = auto()
     # It will be refused anywhere, at any time.
     REFUSED = auto()
     # Nothing was done; this node may do it later, another one now.
@@ -148,9 +154,7 @@ def members_of(answer: Answer) -> Mapping[str, Any]:
 
 
 def judge(answer: Answer, problem: errors.Problem, *, write: bool) -> Verdict:
-    """Decide by an answer, and the problem that it would be."""
-    if answer.status in _OK:
-        return Verdict.DONE
+    """Decide by an answer that is no success, and its problem."""
     if answer.status < _SERVER_ERROR and answer.status not in _TRANSIENT:
         return Verdict.REFUSED
     if isinstance(problem, errors.ContextNotReached) and not problem.obtainable:
@@ -205,11 +209,11 @@ def _handle_outcome(settings: Settings, tries: Tries, call: Call, node: str, out
         return None
     if not isinstance(outcome, Answer):
         raise TypeError(f"an answer was expected, not {outcome!r}")
-    problem = errors.problem(node, outcome.status, members_of(outcome))
-    verdict = judge(outcome, problem, write=is_write)
-    if verdict is Verdict.DONE:
+    if outcome.status in _OK:
         settings.nodes.works(node, write=is_write)
         return outcome
+    problem = errors.problem(node, outcome.status, members_of(outcome))
+    verdict = judge(outcome, problem, write=is_write)
     if verdict is Verdict.REFUSED:
         # Had the one that may have been made been made, siblings would not be in its way. Else that is still unknown.
         unknown = None if isinstance(problem, errors.TooManySiblings) else _unknown(tries, call)

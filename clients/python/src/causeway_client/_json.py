@@ -7,6 +7,8 @@ from typing import Any
 
 from causeway_client._values import Element, Entry, Item, Sibling, Siblings
 
+_FLAGS = frozenset(("counter", "map", "set", "zset", "list", "stream", "too_large"))
+
 
 def value_fields(values: Mapping[str, str | bytes | None]) -> dict[str, object]:
     """Make the fields of a write. Text and deletes use only `values`, which every version of a node knows."""
@@ -59,20 +61,17 @@ def expiry(text: str | None) -> datetime | None:
 
 def _sibling(members: Mapping[str, Any]) -> Sibling[Any]:
     binary = _binary(members)
+    value = members["value"] if binary is None else binary
+    written_at = datetime.fromisoformat(members["written_at"])
+    expires_at = expiry(members.get("expires_at"))
+    # A read makes one for each key, and keyword arguments are slower.
     return Sibling(
-        value=members["value"] if binary is None else binary,
-        dot=members["dot"],
-        node=members["node"],
-        written_at=datetime.fromisoformat(members["written_at"]),
-        arrival=members["arrival"],
-        expires_at=expiry(members.get("expires_at")),
-        **_flags(members),
+        value, members["dot"], members["node"], written_at, members["arrival"], expires_at, **_flags(members)
     )
 
 
 def _flags(members: Mapping[str, Any]) -> dict[str, bool]:
-    flags = ("counter", "map", "set", "zset", "list", "stream", "too_large")
-    return {flag: members.get(flag, False) for flag in flags}
+    return {} if _FLAGS.isdisjoint(members) else {flag: members[flag] for flag in _FLAGS.intersection(members)}
 
 
 def _binary(members: Mapping[str, Any]) -> bytes | None:

@@ -47,6 +47,8 @@ class Nodes:
 
     def order(self, home: str | None, now: float, *, write: bool) -> list[str]:
         """All nodes: first those that are not away, `home` before others; then those that will be back soonest."""
+        if not self._away:
+            return sorted(self.urls, key=lambda url: url != home)
 
         def rank(url: str) -> tuple[float, bool, int]:
             until = max(self._away.get((url, kind), (0.0, 0))[0] for kind in {False, write})
@@ -90,10 +92,12 @@ class Tries:
         order = [self.pinned] if self.pinned else self._left(now)
         if not order:
             return None
+        if not self._counts:
+            return order[0]
         waits = {url: self._not_before.get(url, now) - now for url in order}
         ready = [url for url in order if waits[url] <= 0]
         pause = 0.0 if ready else min(waits.values())
-        if self._counts and now + pause >= self.deadline:
+        if now + pause >= self.deadline:
             return None
         return ready[0] if ready else Pause(pause)
 

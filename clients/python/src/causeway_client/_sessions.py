@@ -1,7 +1,7 @@
 """What a session does, as programs: it reads, writes and merges, and carries its context from answer to answer."""
 
 import json
-import uuid
+import secrets
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Any, Literal, TypeAlias
@@ -9,7 +9,7 @@ from urllib.parse import urlencode
 
 from causeway_client import _errors as errors
 from causeway_client import _json
-from causeway_client._calls import Call, Settings, Write, ask_once, check_header, perform
+from causeway_client._calls import CONTEXT_HEADER, Call, Settings, Write, ask_once, check_header, perform
 from causeway_client._steps import Answer, Program, Result
 from causeway_client._values import Deleted, Element, Item, Siblings, Value, Written
 
@@ -17,14 +17,14 @@ Acks: TypeAlias = int | Literal["majority", "all"]
 Replaces: TypeAlias = Literal["seen", "held"]
 Merge: TypeAlias = Callable[[Sequence[str]], str | None]
 
-_CONTEXT = "causal-context"
 # Stands between the context that a session carries and those that it put off. No context has one.
 _SEPARATOR = "."
 # The status of a write that fewer nodes have than were asked for.
 _NOT_ENOUGH = 202
+_ENCODER = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":"))
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class WriteOptions:
     """How a write is made; `None` is the default of the node, or of the client."""
 
@@ -66,7 +66,8 @@ class SessionCore:
             shown = yield from self._read(left, deadline, binary=binary)
             if not shown:
                 raise errors.BadAnswer(f"{self.home} shows none of the keys that it was asked for")
-            found |= {siblings.key: siblings for siblings in shown}
+            for siblings in shown:
+                found[siblings.key] = siblings
             left = [key for key in left if key not in found]
         return {key: found[key] for key in asked}
 
@@ -166,7 +167,7 @@ class SessionCore:
     def _read(
         self, keys: Sequence[str], deadline: float, wait: float | None = None, *, binary: bool = False
     ) -> Program[list[Siblings[Any]]]:
-        path = _path("/read", {"resolve": "all", "values": "base64" if binary else None})
+        path = "/read?resolve=all&values=base64" if binary else "/read?resolve=all"
         return (yield from self._fetch(path, {"keys": keys}, _json.all_siblings, deadline, wait))
 
     def _read_to_merge(self, key: str, options: WriteOptions, deadline: float) -> Program[Siblings]:
@@ -199,7 +200,7 @@ class SessionCore:
         fields = (_json.value_fields(made) | other_fields) or {"values": {}}
         if options.ttl is not None:
             fields["ttl"] = options.ttl
-        name = options.idempotency_key or str(uuid.uuid4())
+        name = options.idempotency_key or secrets.token_hex(16)
         check_header("the idempotency key", name, "/problems/bad-header")
         path = _path("/set", {"acks": options.acks, "replaces": options.replaces})
         headers = {"idempotency-key": name}
@@ -242,13 +243,13 @@ class SessionCore:
         if self.context is not None:
             check_header("the context", self.context, "/problems/bad-context")
         carried, *deferred = (self.context or "").split(_SEPARATOR)
-        asked = replace(call, headers={**call.headers, _CONTEXT: carried}) if carried else call
+        asked = call.with_context(carried) if carried else call
         self.home, answer = yield from perform(self.settings, asked, self.home, deadline)
-        if call.write is None:
+        if deferred and call.write is None:
             answer, deferred = yield from self._repeat_with_deferred(call, self.home, answer, deferred, deadline)
-        if _CONTEXT not in answer.headers:
+        if CONTEXT_HEADER not in answer.headers:
             raise errors.BadAnswer(f"the answer of {self.home} has no causal context")
-        self.context = _SEPARATOR.join([answer.headers[_CONTEXT], *deferred])
+        self.context = _SEPARATOR.join([answer.headers[CONTEXT_HEADER], *deferred])
         return answer
 
     def _repeat_with_deferred(
@@ -260,7 +261,7 @@ class SessionCore:
         """
         left = []
         for context in deferred:
-            asked = replace(call, headers={**call.headers, _CONTEXT: context}, wait=0.0)
+            asked = replace(call.with_context(context), wait=0.0)
             try:
                 newer = yield from ask_once(self.settings, asked, node, deadline)
             except errors.ContextNotReached:
@@ -274,17 +275,17 @@ class SessionCore:
 
 
 def _path(path: str, query: Mapping[str, object]) -> str:
-    chosen = urlencode({name: str(value) for name, value in query.items() if value is not None})
-    return f"{path}?{chosen}" if chosen else path
+    chosen = {name: str(value) for name, value in query.items() if value is not None}
+    return f"{path}?{urlencode(chosen)}" if chosen else path
 
 
 def _to_json(body: Mapping[str, Any]) -> bytes:
     # What is not Unicode (half of a surrogate pair) is refused here.
-    return json.dumps(body, ensure_ascii=False, allow_nan=False, separators=(",", ":")).encode()
+    return _ENCODER.encode(body).encode()
 
 
 def _from_json(answer: Answer, parse: Callable[[Mapping[str, Any]], Result]) -> Result:
     try:
-        return parse(json.loads(answer.body))
+        return parse(json.loads(answer.body.decode()))
     except (ValueError, KeyError, TypeError) as error:
         raise errors.BadAnswer(f"an answer is not as a node's: {error!r}") from error

@@ -2,6 +2,8 @@
 
 All that this package does is written once, as *programs*: generators that yield steps, get the outcome of each, and
 return a result. They decide on requests, retries and waits, and do no I/O. `_driver` performs the steps.
+
+The types that each call makes are not frozen, because a frozen dataclass is several times slower to make.
 """
 
 from collections.abc import Generator, Mapping
@@ -26,7 +28,7 @@ class Address:
     authorization: str | None = field(repr=False)
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class Request:
     """A request to one node. Times are in seconds; `deadline` is by the core's clock."""
 
@@ -45,7 +47,7 @@ class Request:
         return self.address.origin + self.address.prefix + self.path
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class Send:
     """Make a request and read its whole answer."""
 
@@ -80,7 +82,7 @@ class Emit:
     event: Event
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class Answer:
     """An answer; names of headers are in lower case."""
 

@@ -7,7 +7,6 @@ functions. The methods only pass their arguments on to the shared core.
 from __future__ import annotations
 
 import threading
-from contextlib import contextmanager
 from typing import TYPE_CHECKING, Self
 
 from causeway_client import _driver
@@ -109,7 +108,8 @@ class Session:
         `context` has it still, in a text for sessions only: the HTTP API does not take it. What was put off counts
         again as soon as a node that the session reads from has it.
         """
-        with self._turn():
+        with self._lock:
+            self._check_idle()
             self._core.defer_context()
 
     def read(self, key: str, *, timeout: float | None = None) -> Siblings:
@@ -247,19 +247,17 @@ class Session:
             yield from self._run(page)
 
     def _run(self, program: Program[Result]) -> Result:
-        with self._turn():
-            return self._client._run(program)  # noqa: SLF001
-
-    @contextmanager
-    def _turn(self) -> Iterator[None]:
         with self._lock:
-            if self._busy:
-                raise RuntimeError("a merge function must not use its session")
+            self._check_idle()
             self._busy = True
             try:
-                yield
+                return self._client._run(program)  # noqa: SLF001
             finally:
                 self._busy = False
+
+    def _check_idle(self) -> None:
+        if self._busy:
+            raise RuntimeError("a merge function must not use its session")
 
 
 class Watch:
