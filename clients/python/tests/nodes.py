@@ -7,6 +7,7 @@ import signal
 import socket
 import ssl
 import subprocess
+import sys
 import threading
 import time
 from collections.abc import Callable, Coroutine, Iterator
@@ -74,6 +75,8 @@ class Relay:
 
     `lose_answers` carries what is asked and not what is answered, and breaks the connection instead.
     `requests` is all that was asked. With `tls`, it is what clients speak to it.
+    `answer_bytes` breaks each connection after so many bytes of answers. `connections` counts those accepted.
+    `is_holding` tells whether bytes have waited at a cut.
     `delay_seconds` delays the bytes of new connections, each way.
     """
 
@@ -82,6 +85,9 @@ class Relay:
     def __init__(self, target: int, tls: ssl.SSLContext | None = None) -> None:
         self.requests = bytearray()
         self.lose_answers = False
+        self.answer_bytes = sys.maxsize
+        self.connections = 0
+        self.is_holding = False
         self.delay_seconds = 0.0
         self._target = target
         self._tls = tls
@@ -104,9 +110,24 @@ class Relay:
         """Reset what is connected."""
         self._call(self._abort)
 
+    def refuse_connections(self) -> None:
+        """Stop listening. What is connected goes on."""
+        self._call(self._server.close)
+
     def strand(self) -> None:
         """Leave what is connected silent for ever, without a reset. New connections work."""
         self._call(lambda: self._stranded.update(self._writers))
+
+    @contextmanager
+    def frozen(self) -> Iterator[None]:
+        """Block the thread of all relays, for a while."""
+        assert Relay._loop is not None
+        resumed = threading.Event()
+        Relay._loop.call_soon_threadsafe(resumed.wait, WAIT_LIMIT_SECONDS)
+        try:
+            yield
+        finally:
+            resumed.set()
 
     def close(self) -> None:
         """End it."""
@@ -137,6 +158,7 @@ class Relay:
             writer.transport.abort()
 
     async def _connect(self, near_reader: asyncio.StreamReader, near_writer: asyncio.StreamWriter) -> None:
+        self.connections += 1
         await self._open.wait()
         try:
             far_reader, far_writer = await asyncio.open_connection("127.0.0.1", self._target)
@@ -166,8 +188,11 @@ class Relay:
         await carrying
 
     async def _carry(self, source: asyncio.StreamReader, target: asyncio.StreamWriter, *, asks: bool) -> None:
+        left = sys.maxsize if asks else self.answer_bytes
         try:
-            while data := await source.read(1 << 16):
+            while data := await source.read(min(left, 1 << 16)):
+                left -= len(data)
+                self.is_holding |= not self._open.is_set()
                 await self._open.wait()
                 if target in self._stranded:
                     continue
