@@ -4,6 +4,7 @@ pub mod findings;
 pub mod metrics;
 pub mod register;
 pub mod requests;
+pub mod sampler;
 pub mod telemetry;
 pub mod usage;
 

@@ -1,9 +1,7 @@
 //! The metrics and tracing helpers for clients' requests that the HTTP port and the Redis port share.
 
 use causeway_protocol::replica::TraceContext;
-use opentelemetry::Context;
-use opentelemetry::trace::{SpanContext, SpanId, SpanKind, TraceContextExt, TraceFlags, TraceId, TraceState};
-use opentelemetry_sdk::trace::{IdGenerator, RandomIdGenerator, Sampler, SamplingDecision, ShouldSample};
+use opentelemetry::trace::{SpanContext, SpanId, TraceFlags, TraceId, TraceState};
 use prometheus::{Histogram, IntCounter, IntCounterVec, Opts, Registry};
 use tracing::Span;
 
@@ -48,17 +46,6 @@ impl RequestMetrics {
             access_denied: counter_by(registry, denied, "reason", &[]),
         }
     }
-}
-
-/// Returns whether a request gets a span. The sampler decides before the span is made, because a span that is not
-/// recorded costs as much as one that is, and most requests need none.
-pub fn is_sampled(sampler: &Sampler, parent: Option<&Context>) -> bool {
-    let trace_id = match parent {
-        Some(parent) => parent.span().span_context().trace_id(),
-        None => RandomIdGenerator::default().new_trace_id(),
-    };
-    let result = sampler.should_sample(parent, trace_id, "", &SpanKind::Server, &[], &[]);
-    result.decision == SamplingDecision::RecordAndSample
 }
 
 pub fn trace_context(span: &SpanContext) -> TraceContext {

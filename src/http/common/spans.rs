@@ -1,11 +1,14 @@
 //! Makes a server span for each sampled request, and returns the trace context for writes.
 
 use std::sync::Arc;
+use std::time::Instant;
 
 use axum::extract::Request;
 use axum::http::{HeaderMap, Method};
 use axum::response::Response;
-use causeway_observability::requests::{self, is_sampled, trace_context};
+use causeway_net::listen::AfterPause;
+use causeway_observability::requests::{self, trace_context};
+use causeway_observability::sampler::RequestSampler;
 use causeway_protocol::causality::Dot;
 use causeway_protocol::replica::TraceContext;
 use futures_util::future::Either;
@@ -14,7 +17,6 @@ use opentelemetry::Context;
 use opentelemetry::propagation::{Extractor, TextMapPropagator};
 use opentelemetry::trace::{FutureExt, SpanContext, TraceContextExt};
 use opentelemetry_sdk::propagation::TraceContextPropagator;
-use opentelemetry_sdk::trace::Sampler;
 use tower::service_fn;
 use tracing::field::{Empty, display};
 use tracing::{Instrument, Span, info_span};
@@ -28,7 +30,7 @@ use super::routes::{self, PATHS};
 const TRACE_PARENT: &str = "traceparent";
 
 /// The routes that never get a span. Probes, scrapers and the console poll them, so their spans would flood the traces. The console
-/// marks its other reads as not sampled, and OpenTelemetry's `parentbased_*` samplers then create no span for them either.
+/// marks its other reads as not sampled, and the default sampler and the `parentbased_*` ones then create no span for them either.
 const UNTRACED: [&str; 10] = [
     routes::LIVEZ,
     routes::READYZ,
@@ -45,7 +47,7 @@ const UNTRACED: [&str; 10] = [
 /// Decides which requests get a span, and makes it.
 #[derive(Debug)]
 pub(crate) struct Tracing {
-    pub(crate) sampler: Sampler,
+    pub(crate) sampler: RequestSampler,
     /// `http` or `https`.
     pub(crate) scheme: &'static str,
 }
@@ -88,7 +90,9 @@ pub(crate) fn traced<B: 'static>(mut inner: impl RouteService<B>, tracing: Arc<T
             return Either::Left(inner.call(request));
         }
         let parent = remote_context(request.headers());
-        if is_sampled(&tracing.sampler, parent.as_ref()) {
+        let is_write = matches!(*request.method(), Method::PATCH | Method::PUT | Method::DELETE);
+        let is_write_after_pause = is_write && request.extensions().get::<AfterPause>().is_some();
+        if tracing.sampler.is_sampled(parent.as_ref(), is_write_after_pause, Instant::now()) {
             let span = tracing.span(&request, parent);
             let answered = span.in_scope(|| inner.call(request)).inspect_ok(record_status);
             return Either::Right(answered.instrument(span).boxed());

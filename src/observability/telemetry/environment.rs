@@ -28,8 +28,8 @@ pub struct TraceOptions {
     pub identity: Option<(String, String)>,
     /// How long one export may take.
     pub timeout: Duration,
-    /// Which traces are recorded.
-    pub sampler: Sampler,
+    /// Which traces are recorded, if the user has chosen that.
+    pub sampler: Option<Sampler>,
     /// Attributes of this process. They override those that the node sets.
     pub resource: Vec<(String, String)>,
     /// How many spans can wait for an export; more are dropped.
@@ -41,14 +41,14 @@ pub struct TraceOptions {
 }
 
 impl TraceOptions {
-    /// OpenTelemetry's defaults, for this collector.
+    /// The defaults, for this collector.
     pub fn new(endpoint: &str) -> Self {
         Self {
             endpoint: endpoint.to_owned(),
             authority: None,
             identity: None,
             timeout: Duration::from_secs(10),
-            sampler: Sampler::ParentBased(Box::new(Sampler::AlwaysOn)),
+            sampler: None,
             resource: Vec::new(),
             max_queue: 2048,
             max_batch: 512,
@@ -90,14 +90,14 @@ impl Variables<'_> {
         let key = self.text("OTEL_EXPORTER_OTLP_CLIENT_KEY");
         options.identity = certificate.zip(key);
         options.timeout = self.timeout();
-        options.sampler = self.sampler().unwrap_or(options.sampler);
+        options.sampler = self.sampler();
         self.batch(&mut options);
         options.resource = self.resource();
         // The SDK reads these variables itself, but does not warn of an invalid value. They are parsed here only for that warning.
         for limit in ["OTEL_SPAN_EVENT_COUNT_LIMIT", "OTEL_SPAN_LINK_COUNT_LIMIT", "OTEL_SPAN_ATTRIBUTE_COUNT_LIMIT"] {
             self.number(limit, 0, u32::MAX);
         }
-        (!matches!(options.sampler, Sampler::AlwaysOff)).then_some(options)
+        (!matches!(options.sampler, Some(Sampler::AlwaysOff))).then_some(options)
     }
 
     /// Parses a variable; an empty one counts as not set. A valid `OTEL_EXPORTER_OTLP_TRACES_X` overrides

@@ -58,6 +58,7 @@ use tracing_subscriber::util::SubscriberInitExt;
 use worker::SpanWorker;
 
 use crate::register::VALID;
+use crate::sampler::RequestSampler;
 
 /// The instrumentation scope of all spans.
 const SCOPE: &str = "causeway";
@@ -88,7 +89,7 @@ fn lost(reason: &str) -> IntCounter {
 
 struct ExportPipeline {
     provider: SdkTracerProvider,
-    sampler: Sampler,
+    sampler: RequestSampler,
     worker: SpanWorker,
 }
 
@@ -143,7 +144,7 @@ impl Telemetry {
         let tracer = provider.tracer(SCOPE);
         let (worker, span_queue) =
             SpanWorker::start(node, tracer, provider.clone(), health, traces.max_queue, lost[0].clone())?;
-        let spans = Some(ExportPipeline { provider, sampler: traces.sampler.clone(), worker });
+        let spans = Some(ExportPipeline { provider, sampler: RequestSampler::new(traces.sampler.clone()), worker });
         Ok(Self { observer: Arc::new(TelemetryObserver::new(node, Some(span_queue))), lost, spans })
     }
 
@@ -153,7 +154,7 @@ impl Telemetry {
     }
 
     /// Decides which requests get a span; `None` if there are no traces.
-    pub fn sampler(&self) -> Option<Sampler> {
+    pub fn sampler(&self) -> Option<RequestSampler> {
         self.spans.as_ref().map(|spans| spans.sampler.clone())
     }
 
@@ -216,7 +217,9 @@ fn provider(resource: Resource, traces: &TraceOptions, exporter: impl SpanExport
         .with_scheduled_delay(traces.delay)
         .build();
     SdkTracerProvider::builder()
-        .with_sampler(SampleAll { others: Sampler::ParentBased(Box::new(traces.sampler.clone())) })
+        .with_sampler(SampleAll {
+            others: Sampler::ParentBased(traces.sampler.clone().unwrap_or(Sampler::AlwaysOn).into()),
+        })
         .with_resource(resource)
         .with_span_processor(BatchSpanProcessor::builder(exporter).with_batch_config(config).build())
         .build()

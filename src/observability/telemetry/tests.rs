@@ -362,7 +362,7 @@ fn standard_otel_variables_apply() {
     ]);
     assert_eq!(warnings, [""; 0]);
     let options = options.unwrap();
-    assert_eq!(format!("{:?}", options.sampler), "ParentBased(TraceIdRatioBased(0.25))");
+    assert_eq!(format!("{:?}", options.sampler), "Some(ParentBased(TraceIdRatioBased(0.25)))");
     assert_eq!((options.max_queue, options.max_batch, options.delay), (100, 100, Duration::from_millis(200)));
     assert_eq!(options.timeout, Duration::from_secs(3));
     let resource = resource(NodeId(3), "accounts", &options);
@@ -396,7 +396,7 @@ fn invalid_value_is_ignored_with_a_warning() {
     }
     assert_eq!(warnings.len(), bad.len());
     let (options, warnings) = from(&[("OTEL_TRACES_SAMPLER", "traceidratio"), ("OTEL_TRACES_SAMPLER_ARG", "2")]);
-    assert_eq!(format!("{:?}", options.unwrap().sampler), "TraceIdRatioBased(1.0)");
+    assert_eq!(format!("{:?}", options.unwrap().sampler), "Some(TraceIdRatioBased(1.0))");
     assert_eq!(warnings, ["OTEL_TRACES_SAMPLER_ARG is '2', and is ignored: expected a number from 0 to 1"]);
 }
 

@@ -12,6 +12,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use causeway_net::listen::LastRequest;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use tokio::task::yield_now;
@@ -57,6 +58,7 @@ struct RedisConnection<'a> {
     /// Counts the memory of the pipeline and its steps.
     memory: CommandMemory,
     deadline: Option<Instant>,
+    last_request: LastRequest,
 }
 
 /// Serves a connection until its client ends it, or the node [closes](ClientEntry::close) it.
@@ -77,6 +79,7 @@ pub(crate) fn serve<'a>(
         monitoring: None,
         memory: CommandMemory::new(&server.options.bodies),
         deadline: None,
+        last_request: LastRequest::default(),
     };
     async move { connection.keep_serving().await }.boxed()
 }
@@ -187,7 +190,12 @@ impl RedisConnection<'_> {
         executor.begin(first, &self.session);
         executor.spare_bytes = self.socket.output.take_spare();
         let planned = executor.plan.range.clone();
-        let telemetry = BatchTelemetry::begin(&self.server.options, executor.planned(), self.session.database);
+        let telemetry = BatchTelemetry::begin(
+            &self.server.options,
+            executor.planned(),
+            self.session.database,
+            &mut self.last_request,
+        );
         executor.plan.trace = telemetry.trace();
         if let Some(tracking) = &mut self.tracking {
             tracking.before_batch(executor.planned(), &self.session);

@@ -10,7 +10,8 @@
 
 use std::time::Instant;
 
-use causeway_observability::requests::{is_sampled, record_key, span_context, trace_context};
+use causeway_net::listen::LastRequest;
+use causeway_observability::requests::{record_key, span_context, trace_context};
 use causeway_protocol::causality::Dot;
 use causeway_protocol::replica::TraceContext;
 use opentelemetry::Context;
@@ -51,11 +52,16 @@ impl<'a> BatchTelemetry<'a> {
         RedisOptions { metrics, sampler, traces_keys, .. }: &'a RedisOptions,
         steps: &[Step],
         database: usize,
+        last_request: &mut LastRequest,
     ) -> Self {
         let began = Instant::now();
         let Some((index, name)) = label_of(steps) else { return Self { metrics, duration: None, span: None, began } };
         let duration = metrics.duration_of(index, name);
-        let span = sampler.as_ref().filter(|sampler| is_sampled(sampler, None)).map(|_| span(name, steps, database));
+        let is_sampled = sampler.as_ref().is_some_and(|sampler| {
+            let writes = || steps.iter().any(|step| step.has(|spec| spec.access.writes()));
+            sampler.is_sampled(None, last_request.follows_pause(began) && writes(), began)
+        });
+        let span = is_sampled.then(|| span(name, steps, database));
         if let Some(span) = span.as_ref().filter(|_| *traces_keys)
             && let Some(key) = steps.iter().flat_map(Step::commands).find_map(|command| command.keys().next())
         {

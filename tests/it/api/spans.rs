@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use causeway_observability::sampler::RequestSampler;
 use causeway_observability::telemetry::{LogFormat, subscriber};
 use causeway_protocol::causality::Dot;
 use causeway_protocol::format;
@@ -65,7 +66,7 @@ async fn traced(sampler: Sampler) -> Traced {
     let spans = Spans::default();
     let _subscriber = set_default(&logged(&spans, io::sink));
     let mut setup = Setup::default();
-    setup.http.sampler = Some(sampler);
+    setup.http.sampler = Some(RequestSampler::Configured(sampler));
     let (node, storage) = Node::with_faults(setup).await;
     Traced { node, storage, spans, _subscriber }
 }
@@ -165,7 +166,7 @@ async fn span_records_method_and_scheme() {
     let spans = Spans::default();
     let _subscriber = set_default(&logged(&spans, io::sink));
     let mut setup = Setup::default();
-    (setup.http.sampler, setup.http.tls) = (Some(Sampler::AlwaysOn), true);
+    (setup.http.sampler, setup.http.tls) = (Some(RequestSampler::new(None)), true);
     let node = Node::alone(setup).await;
     node.request(Method::from_bytes(b"FETCH").unwrap(), "/read").send().await.unwrap();
     let [span] = &spans.take()[..] else { panic!("one request, one span") };
@@ -227,7 +228,7 @@ fn request_logs_carry_trace_and_span_ids() {
     // The node reads the store on other threads, which need the subscriber, too.
     let runtime = runtime_with(logged(&spans, move || writer.clone()));
     let mut setup = Setup::default();
-    setup.http.sampler = Some(Sampler::ParentBased(Box::new(Sampler::AlwaysOff)));
+    setup.http.sampler = Some(RequestSampler::Configured(Sampler::ParentBased(Box::new(Sampler::AlwaysOff))));
     let requests = async {
         let (node, storage) = Node::with_faults(setup).await;
         storage.fail_reads.store(true, Ordering::SeqCst);

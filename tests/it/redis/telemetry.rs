@@ -1,9 +1,12 @@
 //! Metrics and spans.
 
+use std::time::Instant;
+
 use causeway_testkit::otlp::{Collector, WHOLE};
 use causeway_testkit::redis::ordered::{ORDERED, until_primary_among};
 use causeway_testkit::redis::{Client, RedisNode, cluster};
-use causeway_testkit::{HANG_TIMEOUT, reading};
+use causeway_testkit::{HANG_TIMEOUT, reading, send_ok};
+use reqwest::Method;
 
 #[tokio::test]
 async fn command_and_error_metrics_contain_no_client_input() {
@@ -80,4 +83,29 @@ async fn forwarded_write_is_one_trace_with_its_commit_and_all_arrivals() {
     assert!(arrivals.iter().any(|span| span.attributes["causeway.from"] == chosen.to_string()));
     assert_eq!(collector.named("commit").len(), 1);
     assert!(!format!("{:?}", collector.spans()).contains("private"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn flood_of_commands_gets_few_traces_and_leaves_those_of_new_clients() {
+    const COMMANDS: usize = 2_000;
+    let collector = Collector::bind("127.0.0.1:0").await;
+    let began = Instant::now();
+    let settings = [("OTEL_EXPORTER_OTLP_ENDPOINT", &*collector.endpoint()), ("OTEL_BSP_SCHEDULE_DELAY", "50")];
+    let node = RedisNode::start(&settings).await;
+    let mut busy = node.client();
+    let mut flood = || (0..COMMANDS).for_each(|_| drop(busy.call("GET key")));
+    flood();
+    node.client().call("SET key 1");
+    flood();
+    node.process.api.set("key", "2").await;
+    flood();
+    let trace_id = "1".repeat(32);
+    let traced_read = node.process.api.request(Method::GET, "/read?key=key");
+    send_ok(traced_read.header("traceparent", format!("00-{trace_id}-00f067aa0ba902b7-01"))).await;
+
+    for name in ["SET", "PATCH /set", "GET /read"] {
+        collector.until_named(name).await;
+    }
+    let allowed = 100 + began.elapsed().as_millis() as usize / 10;
+    assert!((100..=allowed).contains(&collector.named("GET").len()), "{} of {allowed}", collector.named("GET").len());
 }
