@@ -102,11 +102,12 @@ pub(super) fn serve(
     let mut limits = request_limits(inspector.clone(), api.metrics.shared().clone());
     measure_usage(config, inspector, &api, redis.clone());
     let redis = redis.map(|metrics| redis_options(config, &api, redis_bodies, redis_answers, metrics));
-    let mut clients = causeway_http::router(node.clone(), inspector.clone(), api).merge(console::router());
-    let peers = causeway_replication::router(node.clone(), inspector.clone(), guard, max_op_bytes(config));
     let all_wanted = config.max_connections * (1 + usize::from(listeners.peers.is_some()))
         + config.redis_max_connections * (usize::from(redis.is_some()) + usize::from(listeners.sentinel.is_some()));
     let http_connections = max_connections(config.max_connections, all_wanted);
+    api.limits.watchers = api.limits.watchers.max(http_connections / 2);
+    let mut clients = causeway_http::router(node.clone(), inspector.clone(), api).merge(console::router());
+    let peers = causeway_replication::router(node.clone(), inspector.clone(), guard, max_op_bytes(config));
     let mut options = |whose: &'static str, tls, max_connections| {
         let options = ListenOptions { tls, max_connections, ..listen_options(config, registry, workers, whose) };
         limits.push(connection_limit(whose, options.metrics.clone()));

@@ -2,5 +2,6 @@
 
 pub mod background;
 pub mod budget;
+pub mod prefixes;
 pub mod text;
 pub mod throttle;

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use causeway_net::security::auth::ClientAccess;
 use causeway_net::shards::Sharding;
+use causeway_observability::sampler::RequestSampler;
 use causeway_util::budget::Budget;
-use opentelemetry_sdk::trace::Sampler;
 use tokio::sync::watch;
 
 use super::hosts::AllowedHosts;
@@ -84,7 +84,7 @@ pub struct HttpOptions {
     /// The shard map; `None` if the cluster is not a shard.
     pub sharding: Option<Arc<Sharding>>,
     /// Decides which requests get a span. With `None`, no request gets one.
-    pub sampler: Option<Sampler>,
+    pub sampler: Option<RequestSampler>,
     /// Whether the listener speaks TLS.
     pub tls: bool,
     /// The metrics of the client API, and the registry that `/metrics` shows.

@@ -3,7 +3,7 @@
 //! Each stream has a task that produces its events, one *piece* at a time. A piece consists of one or more whole events. At most
 //! one piece is queued, in addition to the connection's buffer.
 //!
-//! A stream ends if its client reads nothing for too long, if the node stops, or if the client's token was revoked. The last
+//! A stream ends if its client closes the connection or reads nothing for too long, if the node stops, or if the client's token was revoked. The last
 //! event, `closed` or `reset`, gives the reason. A stream that ends without such an event was aborted by an error. This module
 //! does not know what the events are about.
 
@@ -16,11 +16,13 @@ use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
+use axum::Extension;
 use axum::body::{Body, Bytes};
 use axum::extract::Request;
 use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use axum::http::{HeaderName, HeaderValue, Method};
 use axum::response::{IntoResponse, Response};
+use causeway_net::listen::EndlessResponse;
 use futures_util::{Stream, stream};
 use serde::Serialize;
 use tokio::sync::{mpsc, watch};
@@ -146,7 +148,7 @@ where
         ended.set(why).expect("it is set nowhere else");
         drop(pieces);
     });
-    of_body(Body::from_stream(body))
+    (Extension(EndlessResponse), of_body(Body::from_stream(body))).into_response()
 }
 
 fn of_body(body: Body) -> Response {

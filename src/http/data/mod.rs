@@ -21,7 +21,7 @@ use causeway_node::NodeHandle;
 use causeway_status::Inspector;
 use session::StateContexts;
 use tokio::sync::Semaphore;
-use watch::{ProcessId, WatchedLog};
+use watch::{ProcessId, WatchDispatcher, WatchedLog};
 
 use super::common::answers::AnswerMemory;
 use super::common::options::HttpOptions;
@@ -37,7 +37,8 @@ struct DataState {
     watchers: Arc<Semaphore>,
     /// Limits how many watches read collections concurrently.
     collection_readers: Arc<Semaphore>,
-    watched_log: WatchedLog,
+    watched_log: Arc<WatchedLog>,
+    dispatcher: WatchDispatcher,
     process: ProcessId,
 }
 
@@ -53,7 +54,8 @@ pub(super) fn router(
         contexts: StateContexts::new(),
         watchers: Arc::new(Semaphore::new(options.limits.watchers)),
         collection_readers: Arc::new(Semaphore::new(watch::COLLECTION_READERS)),
-        watched_log: WatchedLog::default(),
+        watched_log: Arc::default(),
+        dispatcher: WatchDispatcher::default(),
         process: ProcessId::new(),
         node,
         inspector,

@@ -4,18 +4,18 @@
 //! restarts. So a client can resume with a [`Cursor`]: a log, a position in it, and the op at that position. The node stores
 //! nothing for the client.
 //!
-//! A watch reads a small batch when the published view has new ops and the client has received the previous batch. So a slow
-//! client costs no more than a fast one.
+//! A watch reads a small batch when the [`dispatcher`] has found new ops for it, and the client has received the previous batch. So
+//! a slow client costs no more than a fast one.
 
 mod change;
 mod collections;
 mod cursor;
+mod dispatcher;
 mod log;
 
 use std::collections::VecDeque;
 use std::convert::Infallible;
 use std::sync::Arc;
-use std::time::Duration;
 
 use axum::body::Bytes;
 use axum::extract::{Request, State};
@@ -26,12 +26,14 @@ use causeway_protocol::replica::{LEAP, View};
 use causeway_storage::BatchLimit;
 use serde::Serialize;
 use serde_json::json;
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, timeout_at};
 
 use self::change::{LoggedChange, WatchedKeys};
 use self::collections::{CollectionDetail, CollectionReader};
 use self::cursor::Cursor;
 pub(super) use self::cursor::ProcessId;
+pub(super) use self::dispatcher::WatchDispatcher;
+use self::dispatcher::{UnreadOps, WatchRegistration};
 use self::log::ChangeBatch;
 pub(super) use self::log::WatchedLog;
 use super::session::ReadScope;
@@ -42,10 +44,6 @@ use crate::common::problem::{self, Kind, Problem};
 use crate::common::refusals::refusals;
 use crate::common::sse::{self, EventName, EventSender, StreamEnd};
 use crate::common::{blocking, query};
-
-/// A watch collects changes for this long before it sends their events. So under load, it sends a hundred times a second, and not
-/// once for each commit.
-const GATHER_TIME: Duration = Duration::from_millis(10);
 
 /// Events are sent together in pieces of about this size.
 const PIECE_BYTES: usize = 64 << 10;
@@ -105,6 +103,7 @@ pub(super) async fn watch(State(state): SharedDataState, request: Request) -> Re
     let first = sse::event(EventName::Start, Some(&cursor), &WatchStart { node: state.node.members().own.0, context });
     let watch = WatchStream {
         state: state.clone(),
+        registration: state.dispatcher.register(&state.node, &state.watched_log, &keys.prefix),
         keys,
         detail,
         cursor,
@@ -194,6 +193,7 @@ async fn op_at(node: &NodeHandle, position: u64) -> Result<Option<Dot>, Problem>
 
 struct WatchStream {
     state: Arc<DataState>,
+    registration: WatchRegistration,
     keys: WatchedKeys,
     detail: CollectionDetail,
     /// How far the watch has read the log.
@@ -208,26 +208,36 @@ struct WatchStream {
 impl WatchStream {
     async fn run(mut self, events: EventSender) -> Result<Infallible, StreamEnd> {
         loop {
-            self.send_next(&events).await?;
+            let UnreadOps { after, through } = self.registration.take_unread();
+            self.cursor = after.filter(|after| after.position() > self.cursor.position()).unwrap_or(self.cursor);
+            while self.cursor.position() < through {
+                self.send_batch(through, &events).await?;
+                self.keep_alive(&events).await?;
+            }
+            self.keep_alive(&events).await?;
+            if self.state.node.views().has_ended() {
+                return Err(StreamEnd::Stopping);
+            }
+            // A timeout only means that a keep-alive is due.
+            let _ = timeout_at(self.last_sent + self.state.options.watch_keep_alive, self.registration.woken()).await;
         }
     }
 
-    /// Waits for new ops and sends their events. If the watch has been idle for too long, sends the cursor as a keep-alive.
-    async fn send_next(&mut self, events: &EventSender) -> Result<(), StreamEnd> {
-        let DataState { node, options, watched_log, .. } = &*self.state;
-        let silent_until = self.last_sent + options.watch_keep_alive;
-        let position = self.cursor.position();
-        let keys = self.keys.clone();
-        let view = tokio::select! {
-            biased;
-            advanced = node.views().advanced(position) => advanced.ok_or(StreamEnd::Stopping)?,
-            () = sleep_until(silent_until) => return self.send(self.cursor_event(), events).await,
-        };
-        if view.installations != self.installations {
+    /// Sends the cursor if the watch has been idle for too long.
+    async fn keep_alive(&mut self, events: &EventSender) -> Result<(), StreamEnd> {
+        if self.last_sent + self.state.options.watch_keep_alive <= Instant::now() {
+            self.send(sse::event(EventName::Cursor, Some(&self.cursor), &json!({})), events).await?;
+        }
+        Ok(())
+    }
+
+    /// Reads the next ops up to the position `through`, and sends their events.
+    async fn send_batch(&mut self, through: u64, events: &EventSender) -> Result<(), StreamEnd> {
+        let DataState { node, watched_log, .. } = &*self.state;
+        if node.view().installations != self.installations {
             return Err(StreamEnd::Reset);
         }
-        let began = Instant::now();
-        let read = watched_log.after(node, position, view.position, &keys.prefix).await;
+        let read = watched_log.after(node, self.cursor.position(), through, &self.keys.prefix).await;
         // The error was logged already.
         let ChangeBatch { changes, end } = read.map_err(|_| StreamEnd::Failed)?.ok_or_else(|| self.lost())?;
         let mut changes = VecDeque::from(changes);
@@ -238,12 +248,6 @@ impl WatchStream {
             }
         }
         self.cursor = end;
-        if self.last_sent + self.state.options.watch_keep_alive <= Instant::now() {
-            self.send(self.cursor_event(), events).await?;
-        }
-        if end.position() >= view.position {
-            sleep_until(began + GATHER_TIME).await;
-        }
         Ok(())
     }
 
@@ -279,10 +283,6 @@ impl WatchStream {
             LEAP.. => StreamEnd::Reset,
             _ => StreamEnd::TooSlow,
         }
-    }
-
-    fn cursor_event(&self) -> Bytes {
-        sse::event(EventName::Cursor, Some(&self.cursor), &json!({}))
     }
 
     async fn send(&mut self, piece: Bytes, events: &EventSender) -> Result<(), StreamEnd> {

@@ -1,14 +1,21 @@
 //! HTTP/1.1 on a connection.
 
+use std::cell::RefCell;
 use std::future::poll_fn;
+use std::time::Instant;
 
 use axum::Router;
+use futures_util::TryFutureExt;
+use hyper::Request;
+use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpListener;
 
+use super::endless::{CloseDetector, IsEndless};
+use super::pauses::{AfterPause, LastRequest};
 use super::{ConnectionRefusal, Endpoints, ListenOptions, ListenerEnd, WireProtocol, close_unread, serve_protocol};
 
 /// The size of a connection's read buffer. It limits the memory for a client that sends faster than the handler reads.
@@ -63,7 +70,15 @@ impl WireProtocol for Http {
         _: Endpoints,
         closing: impl Future<Output = ()> + Send,
     ) {
-        let service = service_fn(|request| close_unread::answer(self.router.clone(), request));
+        let is_endless = &IsEndless::default();
+        let last_request = RefCell::new(LastRequest::default());
+        let service = service_fn(move |mut request: Request<Incoming>| {
+            if last_request.borrow_mut().follows_pause(Instant::now()) {
+                request.extensions_mut().insert(AfterPause);
+            }
+            close_unread::answer(self.router.clone(), request).map_ok(|response| is_endless.record(response))
+        });
+        let stream = CloseDetector { stream, is_endless };
         let mut connection = self.builder.serve_connection(TokioIo::new(stream), service);
         // An error means that the client does not speak HTTP, is too slow, or is gone. hyper has already sent an error response
         // if it could. The error is not logged, because a line for each client would flood the log.

@@ -10,9 +10,11 @@
 //! This module knows nothing of keys or ops.
 
 mod close_unread;
+mod endless;
 mod http;
 mod local;
 mod metrics;
+mod pauses;
 #[cfg(test)]
 mod tests;
 mod tls;
@@ -26,9 +28,11 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+pub use endless::EndlessResponse;
 pub use http::serve;
 pub use local::LocalFilter;
 pub use metrics::ListenerMetrics;
+pub use pauses::{AfterPause, LastRequest};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};

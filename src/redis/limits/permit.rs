@@ -178,6 +178,8 @@ pub(crate) struct BatchSupervisor<'a> {
     pub(crate) growth: Cell<Growth>,
     /// If the running step uses one of these ordered databases, it must run at the primary instead of in this batch.
     pub(crate) primary_only: Cell<OrderedSettings>,
+    /// The databases in which the batch is ordered with all other Redis writes.
+    pub(crate) ordered: OrderedSettings,
     /// Whether a blocking command that finds nothing joins this node's queue of blocked commands for its keys. A forwarded command
     /// waits at its client's node instead.
     pub(crate) queues_waiters: bool,
@@ -206,6 +208,7 @@ impl<'a> BatchSupervisor<'a> {
             runs_script: Cell::default(),
             growth: Cell::default(),
             primary_only: Cell::default(),
+            ordered: OrderedSettings::default(),
             queues_waiters: true,
             is_loading: false,
         }

@@ -16,9 +16,9 @@ use causeway_net::listen::{ListenOptions, ListenerMetrics};
 use causeway_net::security::auth::ClientAccess;
 use causeway_net::shards::Sharding;
 use causeway_node::NodeHandle;
+use causeway_observability::sampler::RequestSampler;
 use causeway_status::Inspector;
 use causeway_util::budget::{Budget, Reservation};
-use opentelemetry_sdk::trace::Sampler;
 
 use self::cursors::ScanCursors;
 use self::forwarding::Forwarding;
@@ -62,7 +62,7 @@ pub struct RedisOptions {
     /// Whether a node without tokens accepts any user name in `AUTH`.
     pub allows_anonymous: bool,
     /// Decides which batches get a span. With `None`, no batch gets one.
-    pub sampler: Option<Sampler>,
+    pub sampler: Option<RequestSampler>,
     /// Whether the tracing span of a batch includes the name of the batch's first key.
     pub traces_keys: bool,
     pub metrics: Arc<RedisMetrics>,

@@ -17,7 +17,6 @@
 //! 4. It sends the replies, and then the invalidations of the keys that it has read, because a reply may be older than
 //!    these invalidations.
 
-mod prefixes;
 mod table;
 mod tracker;
 

@@ -9,10 +9,10 @@ use causeway_protocol::causality::Dot;
 use causeway_protocol::types::Key;
 use causeway_protocol::types::key_name::name_of;
 use causeway_util::budget::{Budget, Reservation};
+use causeway_util::prefixes::PrefixIndex;
 use indexmap::IndexMap;
 use parking_lot::Mutex;
 
-use super::prefixes::PrefixIndex;
 use super::tracker::Tracker;
 use crate::clients::tracking_options::{KeyName, TrackingMode};
 
@@ -91,7 +91,7 @@ impl TableContent {
             // read the same name in another database. So that client stays in the table as a reader of the name.
             let mut recipients = self.remove_readers(&name, |_, tracker| tracker.is_none_or(|it| it.may_read(key)));
             recipients.retain(|id| self.trackers.get(id).is_some_and(|it| it.options.mode != TrackingMode::Broadcast));
-            recipients.extend(self.prefixes.listeners(&name).into_iter().filter(|id| self.trackers[id].may_read(key)));
+            recipients.extend(self.prefixes.listeners(&name).filter(|id| self.trackers[id].may_read(key)));
             if !recipients.is_empty() {
                 let name = KeyName::from(name);
                 recipients.into_iter().for_each(|id| by_tracker.entry(id).or_default().push(name.clone()));

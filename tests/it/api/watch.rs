@@ -9,7 +9,7 @@ use causeway_http::{HttpLimits, HttpOptions};
 use causeway_protocol::causality::Dot;
 use causeway_protocol::format::context;
 use causeway_storage::{BatchLimit, Storage};
-use causeway_testkit::{Events, copy_directory, until};
+use causeway_testkit::{Events, Launch, copy_directory, until};
 use futures_util::future::join_all;
 use reqwest::Method;
 use serde_json::{Value, json};
@@ -182,17 +182,71 @@ async fn head_returns_at_once_and_uses_no_watch_slot() {
 #[tokio::test]
 async fn past_the_limit_a_watch_is_refused_until_another_ends() {
     let limits = HttpLimits { watchers: 2, ..HttpLimits::default() };
-    let http = HttpOptions { limits, watch_keep_alive: Duration::from_millis(10), ..HttpOptions::default() };
+    // Without keep-alives, no failed write tells the node that a client has left.
+    let http = HttpOptions { limits, watch_keep_alive: Duration::from_secs(3_600), ..HttpOptions::default() };
     let node = Node::alone(Setup { http, ..Setup::default() }).await;
     let (mut kept, dropped) = (open(&node, "").await, open(&node, "").await);
     let refused = node.get("/watch").await;
     refused.assert_unavailable("overloaded");
     assert_eq!(refused.json()["limit"], 2);
     drop(dropped);
-    // The node notices the closed connection when it sends something.
     let request = || node.request(Method::GET, "/watch").timeout(DEADLINE);
     let mut opened = until(async || Events::open(request()).await.unwrap().ok(), async || "no room".to_owned()).await;
     assert_eq!(opened.expect("start").await.cursor(), kept.expect("start").await.cursor());
+}
+
+#[tokio::test]
+async fn half_of_the_connections_may_be_watches() {
+    const WATCHES: usize = 1_030;
+    causeway_net::listen::raise_open_files();
+    let node = Launch::temporary().with("CAUSEWAY_MAX_CONNECTIONS", &(2 * WATCHES).to_string()).start_ready().await;
+    let mut watches = Vec::new();
+    for number in 0..WATCHES {
+        watches.push(node.api.events(&format!("/watch?prefix={number}/")).await);
+    }
+    let refused = node.api.get("/watch").await;
+    refused.assert_unavailable("overloaded");
+    assert_eq!(refused.json()["limit"], WATCHES);
+    node.api.set("7/key", "v").await;
+    watches[7].expect("start").await;
+    assert_eq!(watches[7].expect("change").await.json()["entries"][0]["key"], "7/key");
+}
+
+/// Watches begin and end while the keys are written, and their prefixes overlap.
+#[tokio::test]
+async fn each_watch_gets_exactly_the_changes_of_its_keys() {
+    const KEYS: [&str; 6] = ["a", "ab", "abc", "ac", "b", "other"];
+    let node = Node::alone(Setup::default()).await;
+    let mut random = fastrand::Rng::with_seed(1);
+    // Each watch has the keys of the changes that it has yet to report.
+    let mut watches: Vec<(Events, &str, bool, Vec<&str>)> = Vec::new();
+    for _ in 0..400 {
+        let key = KEYS[random.usize(..KEYS.len())];
+        match random.u8(..10) {
+            0 => watches.push((started(&node, &format!("?prefix={key}")).await, key, false, Vec::new())),
+            1 => watches.push((started(&node, &format!("?key={key}")).await, key, true, Vec::new())),
+            2..=4 if !watches.is_empty() => {
+                let (mut events, watched, _, mut expected) = watches.swap_remove(random.usize(..watches.len()));
+                // No other change may come before this last one.
+                node.put(watched, "last").await;
+                expected.push(watched);
+                record_write(&mut watches, watched);
+                for key in expected {
+                    assert_eq!(events.expect("change").await.json()["entries"][0]["key"], key, "watching {watched}");
+                }
+            }
+            _ => {
+                node.put(key, "v").await;
+                record_write(&mut watches, key);
+            }
+        }
+    }
+}
+
+fn record_write<'a>(watches: &mut [(Events, &str, bool, Vec<&'a str>)], key: &'a str) {
+    for (_, watched, is_exact, expected) in watches {
+        expected.extend((key == *watched || (!*is_exact && key.starts_with(*watched))).then_some(key));
+    }
 }
 
 #[tokio::test]

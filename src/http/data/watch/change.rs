@@ -271,6 +271,11 @@ impl LoggedChange {
         Cursor::AfterOp { position: self.position, dot: self.op.dot, log: self.log }
     }
 
+    /// Iterates over the keys whose values the op may change.
+    pub(super) fn keys(&self) -> impl Iterator<Item = &str> {
+        self.changes().map(|(_, entry)| &*entry.key)
+    }
+
     /// Returns whether the event for these keys must read from the store. If so, use [`Self::event_with`] instead of
     /// [`Self::event`].
     pub(super) fn needs_store(&self, keys: &WatchedKeys) -> bool {

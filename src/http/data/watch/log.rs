@@ -78,11 +78,11 @@ impl WatchedLog {
             let _reader = self.readers.acquire().await;
             return read_alone(node.clone(), position, limit, prefix.clone()).await;
         }
-        if let Some(batch) = self.recent_after(position) {
+        if let Some(batch) = self.recent_after(position, limit.ops) {
             return Ok(Some(batch));
         }
         let _reading = self.reading.lock().await;
-        if let Some(batch) = self.recent_after(position) {
+        if let Some(batch) = self.recent_after(position, limit.ops) {
             return Ok(Some(batch));
         }
         let node = node.clone();
@@ -97,10 +97,10 @@ impl WatchedLog {
         Ok(end.filter(|_| goes_on(position, changes[0].position())).map(|end| ChangeBatch { changes, end }))
     }
 
-    fn recent_after(&self, position: u64) -> Option<ChangeBatch> {
+    fn recent_after(&self, position: u64, max_ops: usize) -> Option<ChangeBatch> {
         let recent = self.recent.read();
         let index = usize::try_from((position + 1).checked_sub(recent.changes.front()?.position())?).ok()?;
-        let wanted = index..recent.changes.len().min(index + BATCH.ops);
+        let wanted = index..recent.changes.len().min(index + max_ops);
         let changes: Vec<_> = recent.changes.get(index).map(|_| recent.changes.range(wanted).cloned().collect())?;
         Some(ChangeBatch { end: changes.last()?.cursor(), changes })
     }

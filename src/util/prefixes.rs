@@ -1,20 +1,19 @@
-//! The prefixes of all clients that track with `BCAST`. A lookup finds the prefixes of a key's name without visiting all others.
+//! An index of the prefixes that clients listen to. A lookup finds the prefixes of a name without visiting all others.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
+use std::sync::Arc;
 
-use crate::clients::tracking_options::KeyName;
-
-/// Maps each prefix to the ids of the connections that track it.
+/// Maps each prefix to the ids of its listeners.
 #[derive(Default)]
-pub(super) struct PrefixIndex(BTreeMap<KeyName, Vec<u64>>);
+pub struct PrefixIndex(BTreeMap<Arc<[u8]>, Vec<u64>>);
 
 impl PrefixIndex {
-    pub(super) fn insert(&mut self, prefix: &KeyName, id: u64) {
+    pub fn insert(&mut self, prefix: &Arc<[u8]>, id: u64) {
         self.0.entry(prefix.clone()).or_default().push(id);
     }
 
-    pub(super) fn remove(&mut self, prefix: &[u8], id: u64) {
+    pub fn remove(&mut self, prefix: &[u8], id: u64) {
         let Some(ids) = self.0.get_mut(prefix) else { return };
         ids.retain(|other| *other != id);
         if ids.is_empty() {
@@ -22,23 +21,28 @@ impl PrefixIndex {
         }
     }
 
-    /// Returns the ids of the connections that track a prefix of this key name.
-    pub(super) fn listeners(&self, name: &[u8]) -> Vec<u64> {
-        let mut found = Vec::new();
+    /// Iterates over the prefixes of a name that have listeners, each with their ids.
+    pub fn matches<'a>(&'a self, name: &[u8]) -> impl Iterator<Item = (&'a [u8], &'a [u64])> {
         let mut end = Bound::Included(name);
         // Walk backwards through the sorted prefixes, and skip those that can't match. For example, if the name is `user:7` and the
         // walk is at `user:5`, an earlier entry can match only if it is a prefix of their common part, `user:`. So the walk
         // continues at `user:`.
-        while let Some((entry, ids)) = self.0.range::<[u8], _>((Bound::Unbounded, end)).next_back() {
-            let shared = entry.iter().zip(name).take_while(|(one, other)| one == other).count();
-            if shared == entry.len() {
-                found.extend(ids);
-                end = Bound::Excluded(&name[..shared]);
-            } else {
+        std::iter::from_fn(move || {
+            loop {
+                let (entry, ids) = self.0.range::<[u8], _>((Bound::Unbounded, end)).next_back()?;
+                let shared = entry.iter().zip(name).take_while(|(one, other)| one == other).count();
+                if shared == entry.len() {
+                    end = Bound::Excluded(&name[..shared]);
+                    return Some((&**entry, &ids[..]));
+                }
                 end = Bound::Included(&name[..shared]);
             }
-        }
-        found
+        })
+    }
+
+    /// Iterates over the ids of those that listen to a prefix of this name.
+    pub fn listeners(&self, name: &[u8]) -> impl Iterator<Item = u64> {
+        self.matches(name).flat_map(|(_, ids)| ids.iter().copied())
     }
 }
 
@@ -55,7 +59,7 @@ mod tests {
             (0..).zip(&prefixes).for_each(|(id, prefix)| index.insert(&prefix.as_bytes().into(), id));
             (0..).zip(&prefixes).step_by(3).for_each(|(id, prefix)| index.remove(prefix.as_bytes(), id));
             let expected = (0..).zip(&prefixes).filter(|(id, prefix)| id % 3 != 0 && name.starts_with(*prefix));
-            let mut found = index.listeners(name.as_bytes());
+            let mut found = Vec::from_iter(index.listeners(name.as_bytes()));
             found.sort_unstable();
             prop_assert_eq!(found, Vec::from_iter(expected.map(|(id, _)| id)));
         }
