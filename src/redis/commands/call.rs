@@ -92,12 +92,12 @@ impl<'a> Call<'a, '_> {
     }
 
     /// Returns the remaining arguments in pairs.
-    pub(crate) fn pairs(&self) -> Result<impl Iterator<Item = (&'a [u8], &'a [u8])> + use<'a>> {
+    pub(crate) fn pairs(&self) -> Result<impl ExactSizeIterator<Item = (&'a [u8], &'a [u8])> + Clone + use<'a>> {
         let mut args = self.args.clone();
         if !args.len().is_multiple_of(2) {
             return Err(wrong_arity(self.spec.name));
         }
-        Ok(std::iter::from_fn(move || args.next().zip(args.next())))
+        Ok((0..args.len() / 2).map(move |_| args.next().zip(args.next()).unwrap_or_default()))
     }
 
     pub(crate) fn check_key_count(&self, keys: usize) -> Result<()> {

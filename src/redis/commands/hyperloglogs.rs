@@ -40,8 +40,8 @@ pub(super) fn pfadd(call: &mut Call) -> Result<Reply> {
         call.keys.count_read(element.len())?;
         has_changed |= value.add(element)?;
     }
-    // Write even if no register has changed, so that the added elements survive a concurrent delete.
-    if has_changed || call.args.len() > 0 {
+    // Where a delete can be concurrent, write even if no register has changed, so that the added elements survive that delete.
+    if has_changed || (call.args.len() > 0 && !call.supervisor.ordered.has(call.session.database)) {
         call.keys.update_hyperloglog(&key, old.as_ref(), &value, has_changed)?;
     }
     Ok(has_changed.into())

@@ -2,11 +2,14 @@
 
 use std::ops::Range;
 
-use causeway_testkit::ask;
 use causeway_testkit::corpus::damaged_values;
 use causeway_testkit::redis::hyperloglogs::{COUNTS, add, add_concurrently};
-use causeway_testkit::redis::ordered::OrderedNodes;
-use causeway_testkit::redis::{Client, SHORT_LOG, cluster, expect_everywhere, heal_by_state_transfer};
+use causeway_testkit::redis::ordered::{OrderedNodes, until_primary_among};
+use causeway_testkit::redis::{
+    ACTIVE_ACTIVE, Client, RedisNode, SHORT_LOG, cluster, default_cluster, expect_everywhere, heal_by_state_transfer,
+    number,
+};
+use causeway_testkit::{Api, ask};
 use serde_json::json;
 
 use crate::repo::corpus::targets;
@@ -74,4 +77,24 @@ async fn ordered_database_counts_as_one_redis_and_pfcount_writes_nothing() {
         client.expect("PFMERGE all h; PFCOUNT all", json!(["+OK", count]));
         client.expect("WATCH h; PFCOUNT h; MULTI; EXEC", json!(["+OK", count, "+OK", []]));
     }
+}
+
+/// Returns how many ops a `PFADD` of a known element writes.
+async fn ops_of_known_element(api: &Api, mut client: Client) -> u64 {
+    let ops = async || api.status().await["vector"].as_object().unwrap().values().map(number).sum::<u64>();
+    client.expect("PFADD h a", json!([1]));
+    let before = ops().await;
+    client.expect("PFADD h a", json!([0]));
+    ops().await - before
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn known_element_is_written_only_where_a_delete_can_be_concurrent() {
+    for (settings, ops) in [(&[][..], 0), (&[ACTIVE_ACTIVE], 1)] {
+        let node = RedisNode::start(settings).await;
+        assert_eq!(ops_of_known_element(&node.process.api, node.client()).await, ops, "{settings:?}");
+    }
+    let (cluster, ports) = default_cluster(&[]).await;
+    until_primary_among(&cluster, &[0, 1, 2]).await;
+    assert_eq!(ops_of_known_element(cluster.api(1), Client::connect(ports[1])).await, 0);
 }
