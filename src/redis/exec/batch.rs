@@ -198,6 +198,8 @@ impl CommandBatch {
         let op = reader.op();
         let mut supervisor = BatchSupervisor::new(&server.permits, limits, &self.permit, op.is_some());
         supervisor.group = if is_ordered { server.node.ordering().group() } else { None };
+        supervisor.ordered =
+            if self.order == BatchOrder::Proposed { server.forwarding.settings } else { server.forwarding.standalone };
         supervisor.write_refusal = self.write_refusal.as_deref();
         supervisor.queues_waiters = !is_ordered;
         supervisor.is_loading = self.is_loading;

@@ -4,7 +4,7 @@ use std::fs;
 
 use causeway_testkit::namespace::{SmallDisk, enter_mounts};
 use causeway_testkit::redis::caches::{CACHE, connect};
-use causeway_testkit::redis::{Client, cluster_with, with_all};
+use causeway_testkit::redis::{Client, RedisNode, cluster_with, with_all};
 use causeway_testkit::{Random, send_ok, until};
 use reqwest::Method;
 use serde_json::json;
@@ -94,4 +94,20 @@ async fn a_cache_that_is_too_large_for_the_disk_leaves_capacity_for_other_databa
     assert_eq!(client.call("DBSIZE"), sessions);
     assert!(connect(ports[1]).call("DBSIZE").as_u64().unwrap() > 100);
     assert_eq!(cluster.nodes[1].times_logged("no room for writes"), 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs strace"]
+async fn node_without_peers_syncs_no_message() {
+    let directory = TempDir::new().unwrap();
+    let trace = directory.path().join("trace");
+    let strace = format!("strace -D -f -q --seccomp-bpf -e trace=fdatasync -o {}", trace.display());
+    let node = RedisNode::start_with(|launch| launch.under(strace.split(' ').map(str::to_owned).collect())).await;
+    let syncs = || fs::read_to_string(&trace).unwrap().matches("fdatasync(").count();
+    let mut client = node.client();
+    for (command, is_synced) in [("PUBLISH news 1", false), ("MULTI; SET k 1; PUBLISH news 1; EXEC", true)] {
+        let before = syncs();
+        (0..ROUNDS).for_each(|_| drop(client.call(command)));
+        assert_eq!(syncs() - before >= ROUNDS, is_synced, "{command}");
+    }
 }
