@@ -36,6 +36,10 @@ impl StagedKeys {
         Self { overlay: Overlay::new(seed.boot), dot_cache: DotCache::new(dot_cache_bytes, seed) }
     }
 
+    pub(super) fn dot_cache_bytes(&self) -> u64 {
+        self.dot_cache.memory_bytes() as u64
+    }
+
     pub(super) fn overlay(&self) -> &Overlay {
         &self.overlay
     }

@@ -105,7 +105,7 @@ impl Replica {
         }
         let Dot { origin, counter } = append.op.dot;
         let is_in_journal = self.in_journal.is_some_and(|last| last.origin == origin && counter <= last.counter);
-        if !is_in_journal && !self.links.common_caches().may_lose(&append.op) {
+        if !is_in_journal && !self.links.common_caches().may_lose(&append.op, !self.options.peers.is_empty()) {
             self.log.require_sync();
         }
         self.tentative.take_if(|layer| !layer.outlasts(&append.op));

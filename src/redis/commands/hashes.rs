@@ -24,11 +24,8 @@ pub(super) fn hstrlen(call: &mut Call) -> Result<Reply> {
 
 pub(super) fn hset(call: &mut Call) -> Result<Reply> {
     let key = call.key()?;
-    let mut added = 0_usize;
-    for (name, value) in call.pairs()? {
-        added += usize::from(call.keys.put_element(&key, Hash, name, value)?);
-    }
-    Ok(added.into())
+    let fields = call.pairs()?;
+    Ok(call.keys.put_elements(&key, Hash, fields)?.into())
 }
 
 pub(super) fn hsetnx(call: &mut Call) -> Result<Reply> {

@@ -27,7 +27,7 @@ fn end_of_sign(count: i64) -> End {
 pub(super) fn push(call: &mut Call, end: End, creates: bool) -> Result<Reply> {
     let key = call.key()?;
     if creates || call.keys.collection(&key, List)?.is_some() {
-        call.args.clone().try_for_each(|value| call.keys.push(&key, end, value))?;
+        call.keys.push_all(&key, end, call.args.clone())?;
     }
     length(call, &key)
 }

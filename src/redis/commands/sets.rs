@@ -10,11 +10,7 @@ use crate::wire::reply::Reply;
 
 pub(super) fn sadd(call: &mut Call) -> Result<Reply> {
     let key = call.key()?;
-    let mut added = 0_usize;
-    for member in call.args.clone() {
-        added += usize::from(call.keys.put_element(&key, Set, member, b"")?);
-    }
-    Ok(added.into())
+    Ok(call.keys.put_elements(&key, Set, call.args.clone().map(|member| (member, &[][..])))?.into())
 }
 
 pub(super) fn smove(call: &mut Call) -> Result<Reply> {

@@ -161,10 +161,7 @@ fn store<'v>(call: &mut Call, key: &str, count: usize, values: impl Iterator<Ite
     call.keys.check_capacity_for(count)?;
     call.keys.overwrite(key, |keys| {
         keys.delete(key)?;
-        for value in values {
-            keys.push(key, End::Last, value)?;
-        }
-        Ok(())
+        keys.push_all(key, End::Last, values)
     })?;
     Ok(count.into())
 }

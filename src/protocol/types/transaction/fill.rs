@@ -1,4 +1,4 @@
-//! Writes a whole collection at once, as `COPY`, `RENAME` and the commands that store a result do.
+//! Writes a whole collection at once, as `COPY`, `RENAME`, the commands that store a result, and those for a new key do.
 
 use std::collections::BTreeMap;
 
@@ -7,11 +7,35 @@ use super::draft::{Edit, Item};
 use super::keyspace::Keyspace;
 use super::limits::{KeyspaceError, Limit, Result};
 use super::meter::BYTES_PER_WORK_UNIT;
-use crate::types::record::{CollectionType, CompactBytes, Name, NameRange, Siblings};
+use crate::types::record::{CollectionType, CompactBytes, Name, NameRange};
 use crate::types::view::{Collection, ShownValue};
-use crate::types::write::{ElementChange, ElementEdit, ExpiryChange};
+use crate::types::write::{ElementChange, ExpiryChange};
+
+/// The most elements that a command drafts in one step, which saves several lookups of their key for each. The limits on memory can
+/// stop a command only between two steps.
+pub(super) const MAX_DRAFTED_AT_ONCE: usize = 1_024;
 
 impl Keyspace<'_> {
+    /// Writes elements of a hash or a set, and returns how many are new. The value of a member of a set is empty.
+    pub fn put_elements<'e>(
+        &mut self,
+        key: &str,
+        kind: CollectionType,
+        elements: impl ExactSizeIterator<Item = (&'e [u8], &'e [u8])> + Clone,
+    ) -> Result<usize> {
+        let count = elements.len();
+        if (3..=MAX_DRAFTED_AT_ONCE).contains(&count) && !self.drafts.contains_key(key) && self.stored(key)?.is_empty()
+        {
+            elements.clone().try_for_each(|(_, value)| self.check(Limit::ValueBytes, value.len()))?;
+            match self.fill(key, kind, elements.clone().map(|(name, value)| (name.into(), value.into()))) {
+                // A name may be repeated.
+                Err(KeyspaceError::NameCollision) => {}
+                outcome => return outcome.map(|()| count),
+            }
+        }
+        elements.map(|(name, value)| self.put_element(key, kind, name, value).map(usize::from)).sum()
+    }
+
     /// Writes a collection with these names and values to a key that has no value. The names must be distinct.
     pub fn fill(
         &mut self,
@@ -33,10 +57,7 @@ impl Keyspace<'_> {
             let address = Name::new(kind, &name);
             collection.notes += u64::from(address.is_note());
             collection.last_ordinal += u64::from(kind == CollectionType::Hash);
-            let ordinal = collection.last_ordinal;
-            let stored = Siblings::default();
-            let change =
-                ElementChange { name, value: Some(value), edit: ElementEdit::Write, cause: None, ordinal, stored };
+            let change = ElementChange { ordinal: collection.last_ordinal, ..ElementChange::new(name, value) };
             changes.push((address, Box::new(change)));
         }
         let mut changes = BTreeMap::from_iter(changes);
@@ -59,6 +80,9 @@ impl Keyspace<'_> {
     ) -> Result<()> {
         let element_counts = self.stored(key)?.element_counts;
         let records = element_counts.records_of(kind);
+        if records == 0 {
+            return Ok(());
+        }
         let mut unread = changes.iter_mut().peekable();
         let mut left = records;
         // A walk may skip records that have only tombstones, so it can replace the lookups only if the key has none of those.

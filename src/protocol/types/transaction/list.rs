@@ -10,11 +10,13 @@ use std::ops::Range;
 
 use super::draft::Edit;
 use super::elements::NewElement;
+use super::fill::MAX_DRAFTED_AT_ONCE;
 use super::keyspace::Keyspace;
 use super::limits::{KeyspaceError, Limit, Result};
 use crate::types::record::CollectionType::{self, List};
 use crate::types::record::{Cause, End, Name, NameRange, NoteKind};
 use crate::types::view::Element;
+use crate::types::write::ElementChange;
 
 /// A *position*, the name by which a list element sorts, must be short enough to be stored in full. The store shortens a longer
 /// name by a hash, which would lose the order of the list.
@@ -105,12 +107,44 @@ fn between(before: &[u8], after: &[u8], last_level: PathLevel) -> Option<Vec<u8>
 
 impl Keyspace<'_> {
     pub fn push(&mut self, key: &str, end: End, value: &[u8]) -> Result<()> {
-        let outermost = match self.edit_of(key) {
-            Edit::Elements(draft) if let Some(pushed) = draft.pushed_at(end) => Some(pushed),
-            _ => self.elements(key, List, &NameRange::of(List).read_from(end))?.next().transpose()?,
-        };
+        let outermost = self.outermost(key, end)?;
         let position = self.next_level(end).beyond(outermost.as_ref(), end);
         self.put_at(key, &position, value, Some(Cause::Push(end)))
+    }
+
+    /// Has the effect of a [`push`](Self::push) of each value, but looks the key up only once for many of them.
+    pub fn push_all<'v>(&mut self, key: &str, end: End, mut values: impl Iterator<Item = &'v [u8]>) -> Result<()> {
+        while let Some(first) = values.next() {
+            self.push(key, end, first)?;
+            let further = Vec::from_iter(values.by_ref().take(MAX_DRAFTED_AT_ONCE));
+            if !further.is_empty() {
+                self.push_after_own(key, end, &further)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Pushes values to an end at which this transaction has just pushed one.
+    fn push_after_own(&mut self, key: &str, end: End, values: &[&[u8]]) -> Result<()> {
+        values.iter().try_for_each(|value| self.check(Limit::ValueBytes, value.len()))?;
+        self.add_work(values.len() as u64)?;
+        let outermost = self.outermost(key, end)?;
+        let item = self.collection(key, List)?;
+        let mut draft = self.take_collection_draft(key, List, self.continued(key, item.as_ref()));
+        for value in values {
+            // Positions are unique, so no record is stored there.
+            let position = self.next_level(end).beyond(outermost.as_ref(), end);
+            let change = ElementChange::new(position[..].into(), (*value).into());
+            draft.insert(Name::new(List, &position), ElementChange { cause: Some(Cause::Push(end)), ..change });
+        }
+        self.put_collection_draft(key, item, draft, values.len() as i64)
+    }
+
+    fn outermost(&self, key: &str, end: End) -> Result<Option<Element>> {
+        match self.edit_of(key) {
+            Edit::Elements(draft) if let Some(pushed) = draft.pushed_at(end) => Ok(Some(pushed)),
+            _ => self.elements(key, List, &NameRange::of(List).read_from(end))?.next().transpose(),
+        }
     }
 
     /// Inserts a value beside an element of the list, on the side towards `side`.

@@ -28,8 +28,9 @@ const MAX_SORTED_BYTES: usize = 256 << 10;
 impl Keyspace<'_> {
     /// Iterates over all elements by name, for a caller that will read them all.
     pub fn all_elements(&self, key: &str, kind: CollectionType) -> Result<Elements<'_>> {
-        self.expect_work(self.known_len(key, kind)?.unwrap_or(0))?;
-        self.elements(key, kind, &NameRange::of(kind))
+        let item = self.collection(key, kind)?;
+        self.expect_work(item.as_ref().and_then(|item| item.collection()?.count).unwrap_or(0))?;
+        Ok(self.elements_of(key, item.as_ref(), &NameRange::of(kind)))
     }
 
     /// Iterates over all elements: [sorted](sort_in_redis_order) if the collection is small, and otherwise by name.

@@ -165,13 +165,17 @@ impl Keyspace<'_> {
 
     /// Iterates over the elements in a range of this type.
     pub fn elements(&self, key: &str, kind: CollectionType, range: &NameRange) -> Result<Elements<'_>> {
-        let item = self.collection(key, kind)?;
-        let Some(stored) = item.as_ref().and_then(Item::collection) else { return Ok(Elements::new(iter::empty())) };
+        Ok(self.elements_of(key, self.collection(key, kind)?.as_ref(), range))
+    }
+
+    /// Like [`elements`](Self::elements), for a caller that has the key's current [collection](Self::collection).
+    pub(super) fn elements_of(&self, key: &str, item: Option<&Item>, range: &NameRange) -> Elements<'_> {
+        let Some(stored) = item.and_then(Item::collection) else { return Elements::new(iter::empty()) };
         if let Edit::Elements(draft) = self.edit_of(key) {
-            return Ok(self.metered(draft.walk(key, self.records, range)));
+            return self.metered(draft.walk(key, self.records, range));
         }
         let Some(records) = stored.cursor(key, self.records, range) else {
-            return Ok(self.metered(stored.walk(key, self.records, range)).at_most(stored.most()));
+            return self.metered(stored.walk(key, self.records, range)).at_most(stored.most());
         };
         let cursor = ElementCursor {
             keys: self,
@@ -181,7 +185,7 @@ impl Keyspace<'_> {
             unseen: stored.most(),
             ties: None,
         };
-        Ok(Elements { source: ElementSource::InPlace(cursor), left: usize::MAX })
+        Elements { source: ElementSource::InPlace(cursor), left: usize::MAX }
     }
 
     /// Prepares for `lookups` lookups in a collection; `name` is one of the wanted names. If the lookups are many for the

@@ -243,6 +243,20 @@ pub(crate) struct ElementChange {
     pub(crate) stored: Siblings,
 }
 
+impl ElementChange {
+    /// Returns the change that writes an element which has no record.
+    pub(crate) fn new(name: CompactBytes, value: CompactBytes) -> Self {
+        Self {
+            name,
+            value: Some(value),
+            edit: ElementEdit::Write,
+            cause: None,
+            ordinal: 0,
+            stored: Siblings::default(),
+        }
+    }
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ElementEdit {
     /// A write or a delete.
