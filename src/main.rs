@@ -291,6 +291,7 @@ fn start_node(config: &Config, options: NodeOptions, observer: Arc<dyn Observer>
     let cache_bytes = config.disk.cache_bytes - options.replica.dot_cache_bytes;
     let disk = DiskOptions::with_caches(cache_bytes).with_log_limit(config.disk.max_log_bytes);
     let disk = disk.with_write_buffer(config.memory.write_buffer_bytes());
+    let disk = DiskOptions { compresses_tables: config.disk.compresses_tables, ..disk };
     let (storage, recovered) = DiskStorage::open_with(&config.data_dir, &identity, disk)?;
     let slots = config.sharding.as_ref().map(|sharding| &sharding.own.slots);
     storage.claim_slots(slots, recovered.checkpoint.totals.keys > 0)?;

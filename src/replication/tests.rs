@@ -173,10 +173,11 @@ async fn version_mismatch_is_reported() {
     assert_eq!(refused.error_type(), "incompatible-release");
     assert!(refused.to_string().ends_with("upgrade through each release, or upgrade all nodes at once"), "{refused}");
     let mut newer = an_answer();
-    newer.receiver.protocol = Protocol { oldest: 9, newest: 10 };
+    newer.receiver.protocol = Protocol { oldest: 10, newest: 11 };
     let answer = response("200 OK", message::CONTENT_TYPE, &message::encode_answer(&newer));
     let failure = fails(&peer(vec![answer]).await).await;
-    let expected = "its answer can't be read: node 1 speaks versions 9 to 10 of the protocol, this node version 8";
+    let expected =
+        "its answer can't be read: node 1 speaks versions 10 to 11 of the protocol, this node versions 8 to 9";
     assert!(failure.to_string().starts_with(expected), "{failure}");
 }
 

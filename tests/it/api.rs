@@ -164,7 +164,7 @@ async fn health_and_status_describe_the_node() {
         ("cluster", json!("test")),
         ("version", json!(env!("CARGO_PKG_VERSION"))),
         ("revision", json!("1234abc")),
-        ("protocol", json!({"oldest": 8, "newest": 8})),
+        ("protocol", json!({"oldest": 8, "newest": 9})),
         ("members", json!(1)),
         ("keys", json!(1)),
         ("read_only", json!(false)),

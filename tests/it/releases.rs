@@ -10,8 +10,9 @@ use std::path::Path;
 use std::process::Command;
 
 use causeway_testkit::redis::ordered::{MAJORITY, until_primary_among};
-use causeway_testkit::redis::{Client, RedisNode, cluster_with, expect_everywhere, with_all};
-use causeway_testkit::{Api, Cluster, Launch, send_ok, succeed};
+use causeway_testkit::redis::{Client, RedisNode, cluster_with, expect_everywhere, fill, with_all};
+use causeway_testkit::{Api, Cluster, Launch, send_ok, succeed, tree, until};
+use lsm_tree::{AbstractTree, CompressionType, Config};
 use reqwest::Method;
 use serde_json::json;
 use tempfile::TempDir;
@@ -131,9 +132,38 @@ async fn check_restored(release: Release, node: RedisNode) {
     node.client().expect(&reads, replies.into());
 }
 
+/// Lets compactions rewrite a release's tables. All tables must then be compressed, and have the same data.
+async fn check_compression(release: Release, fixture: &TempDir) {
+    let directory = fixture.path().join("restored");
+    let mut node = RedisNode::start_with(|launch| launch.with_path("CAUSEWAY_DATA_DIR", &directory)).await;
+    let keys = directory.join("store/keys");
+    // Many tombstones cause a flush, and then a full compaction.
+    let compact = async || {
+        let before = tree(&keys.join("tables")).split_off(1);
+        fill(&mut node.client(), "MSET", "deleted# v", 2_000);
+        fill(&mut node.client(), "DEL", "deleted#", 2_000);
+        until(async || before.iter().all(|table| !table.exists()).then_some(()), async || node.process.log()).await;
+    };
+    let has_new_format = async || {
+        compact().await;
+        (node.process.times_logged("releases before 0.9.0 can't open it") > 0).then_some(())
+    };
+    until(has_new_format, async || node.process.log()).await;
+    compact().await;
+    assert!(node.process.terminate().await.success());
+
+    let tree = Config::new(keys, Default::default(), Default::default()).open().unwrap();
+    let compressions =
+        Vec::from_iter(tree.current_version().iter_tables().map(|it| it.metadata.data_block_compression));
+    assert!(!compressions.is_empty() && !compressions.contains(&CompressionType::None), "{compressions:?}");
+    node.process = node.launch.start_ready().await;
+    expect_stored_data(release, &node.process.api, node.client()).await;
+}
+
 async fn check(release: Release) {
     let name = format!("0.{release}.0");
-    check_cursor(&unpack(&name)).await;
+    let (for_cursor, for_compression) = (unpack(&name), unpack(&name));
+    tokio::join!(check_cursor(&for_cursor), check_compression(release, &for_compression));
     let fixture = unpack(&name);
     check_directories(release, &fixture).await;
     check_restored(release, RedisNode::restored_from(&fixture.path().join("backup")).await).await;

@@ -200,6 +200,7 @@ step_benches() {
   need_docker
   need_package valgrind valgrind
   need_conda_package kvrocks 2.14.0
+  need_python_client
   PATH=$PATH:$(tests/tools/valkey)
   timeout --verbose 1200 "$target/debug/bench" --smoke --binary "$binary" --baseline "$binary" --json "$scratch/measured.json" \
     --skip cold-reads --skip rejoin

@@ -179,6 +179,7 @@ pub struct DiskSettings {
     pub min_free_bytes: u64,
     /// About how many bytes the log may take on disk.
     pub max_log_bytes: u64,
+    pub compresses_tables: bool,
     /// The memory for all read caches of the storage. Cache databases have a separate limit, `redis_cache_max_bytes`.
     pub cache_bytes: u64,
     /// Whether the node always uses the read pool for reads of files, and not only after it has measured slow reads.
@@ -454,6 +455,7 @@ fn take_disk(values: &mut MergedValues, memory: Memory) -> DiskSettings {
     DiskSettings {
         min_free_bytes: values.limit("min_free_bytes", 0..=1 << 44),
         max_log_bytes: values.limit("log_max_bytes", 4 << 20..=1 << 44),
+        compresses_tables: values.switch("table_compression").unwrap_or_default(),
         cache_bytes: memory.spare(values, "cache_bytes", 1 << 20..=1 << 40) as u64,
         slow_reads: values.switch("slow_reads").unwrap_or_default(),
     }

@@ -160,8 +160,9 @@ pub(crate) const SETTINGS: &[Setting] = &[
     setting(
         "cache_bytes",
         Some("201326592"),
-        "Memory for caches: 2/9 for frequently read keys, 1/9 for elements, 3/9 each for versions of keys and for blocks on disk",
+        "Memory for caches: 5/9 for frequently read keys and the versions of written keys, 3/9 for blocks on disk, 1/9 for elements",
     ),
+    setting("table_compression", Some("1"), "0: don't begin to compress tables, so that release 0.8.0 can open them"),
     setting(
         "slow_reads",
         Some("0"),

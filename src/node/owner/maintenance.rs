@@ -95,10 +95,13 @@ impl Owner {
         }
         self.record_damage();
         self.record_shortage();
+        self.storage.disk().lend_cache_memory(self.replica.spare_cache_bytes());
         // An idle node without peers gets no inputs, but the times in its view must advance.
         self.publish();
         let view = self.view.borrow().clone();
-        self.peer_versions.warn_of_older(&view, self.storage.disk().versions().held);
+        let held = self.storage.disk().versions().held;
+        self.peer_versions.warn_of_older(&view, held);
+        self.storage.disk().set_common_protocol(self.peer_versions.writable(|| held));
         // Drops a stalled or needless state transfer, because an unfinished transfer pins ops in the log.
         self.transfer_receiver.end_if_over(&view);
         let sections = self.storage.disk().log_sections();

@@ -1,6 +1,6 @@
 //! The replica's part of cache databases: which ops need no sync, and which ops are on the disk.
 //!
-//! A commit whose ops only write to caches skips its sync. These ops are applied, shown and pushed like any others, but a power
+//! A commit whose ops only write to caches, or publish at a node without peers, skips its sync. These ops are applied, shown and pushed like any others, but a power
 //! failure can lose them. The node then looks like one that was restored from an older copy, and incarnations make that safe. The
 //! next commit with another op syncs all that came before it. So the ops that are on the disk are always a prefix of the log:
 //!
@@ -55,10 +55,9 @@ pub enum CacheCapacity {
 
 impl DatabaseSet {
     /// Whether the commit of an op may skip its sync. An op with an idempotency key is always synced, because a repeated request
-    /// must find that op even after a power failure.
-    pub(super) fn may_lose(self, op: &Op) -> bool {
-        !self.is_empty()
-            && op.publication.is_none()
+    /// must find that op even after a power failure. Messages need a sync only if a peer may still lack them.
+    pub(super) fn may_lose(self, op: &Op, has_peers: bool) -> bool {
+        (if op.publication.is_some() { !has_peers } else { !self.is_empty() })
             && op.idempotency_key.is_none()
             && !op.is_ordered
             && op.dot.origin.node != NodeId::GROUP

@@ -91,6 +91,10 @@ impl DotCache {
         }
     }
 
+    pub(super) fn memory_bytes(&self) -> usize {
+        self.shards.iter().map(HashTable::allocation_size).sum()
+    }
+
     pub(super) fn clear(&mut self) {
         self.shards.fill_with(HashTable::new);
     }
@@ -136,7 +140,6 @@ mod tests {
             cache.replace(&(key / 3).to_string(), &siblings(&[]), KeySummary::default());
         }
         assert!(cache.get("99999").is_some());
-        let bytes: usize = cache.shards.iter().map(HashTable::allocation_size).sum();
-        assert!(bytes <= 1 << 20, "{bytes}");
+        assert!(cache.memory_bytes() <= 1 << 20, "{}", cache.memory_bytes());
     }
 }

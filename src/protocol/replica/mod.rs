@@ -507,6 +507,11 @@ impl Replica {
         self.log.needs_sync()
     }
 
+    /// Returns how much of [its memory](ReplicaOptions::dot_cache_bytes) the dot cache has not allocated.
+    pub fn spare_cache_bytes(&self) -> u64 {
+        self.options.dot_cache_bytes.saturating_sub(self.keys.dot_cache_bytes())
+    }
+
     /// Returns what storage persists together with the last staged op.
     pub fn checkpoint(&self) -> Checkpoint {
         self.log.checkpoint(self.own.clock.last())

@@ -25,7 +25,7 @@ pub struct Protocol {
 
 impl Protocol {
     /// The versions that this program speaks. `oldest` is the newest version that release 0.8.0 speaks.
-    pub const OWN: Self = Self { oldest: 8, newest: 8 };
+    pub const OWN: Self = Self { oldest: 8, newest: 9 };
 
     /// Whether the two ranges have a version in common.
     pub fn meets(self, other: Self) -> bool {

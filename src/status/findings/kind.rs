@@ -207,7 +207,7 @@ kinds! {
         "Check the program or the file that takes the node's standard error, or lower the level in CAUSEWAY_LOG."
     SpansLost "spans-lost" Warning
         "Some traces are incomplete. Clients are not affected."
-        "Start the trace collector, or lower OTEL_TRACES_SAMPLER_ARG."
+        "Start the trace collector, or sample fewer requests (OTEL_TRACES_SAMPLER)."
     Conflicts "conflicts" Warning
         "All values are kept, but a plain HTTP read shows only one, which can differ between nodes."
         "Redis clients already see the newest value at every node, and need nothing. For HTTP clients, choose a value in the console, or write the key again. If the key is an id or a lock of Redis clients, write it with a Redis client."

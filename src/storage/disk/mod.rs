@@ -95,6 +95,8 @@ pub struct DiskOptions {
     pub segment_bytes: u64,
     /// The minimum [capacity](BlockCounts::capacity) of a block in the block counts of a collection.
     pub block_elements: u64,
+    /// Whether to begin to compress new tables, once [all members](DiskStorage::set_common_protocol) could open them.
+    pub compresses_tables: bool,
 }
 
 impl DiskOptions {
@@ -110,6 +112,7 @@ impl DiskOptions {
             tail_bytes: 8 << 20,
             segment_bytes: 64 << 20,
             block_elements: BlockCounts::DEFAULT_CAPACITY,
+            compresses_tables: true,
         }
     }
 

@@ -12,7 +12,10 @@ use causeway_protocol::types::{
     ResetNeed, Siblings, StringChunk, StringDigest, Unreadable,
 };
 
+use super::caches;
 use super::caches::empty_ranges::Listing;
+use super::caches::hot_keys::{HotCollection, HotKeyCache};
+use super::caches::packed::PackedCollection;
 use super::directory::generation::KeyStore;
 use super::elements::cached::CachedWalk;
 use super::engine::read_versions::ReadVersion;
@@ -116,11 +119,30 @@ impl DiskSnapshot {
         self.keys.engine()
     }
 
+    pub(super) fn hot_keys(&self) -> &HotKeyCache {
+        &self.keys.hot
+    }
+
     /// Returns the siblings of a key, without loading the large values that are stored apart from its record. Does not cache them.
     pub(super) fn uncached_in_line(&self, key: &str) -> Result<Siblings, StorageError> {
         match self.keys.hot.get(key, self.position) {
             Some(siblings) => Ok(siblings),
             None => self.engine().siblings_in_line(&self.version, key),
+        }
+    }
+
+    /// Returns the packed form of a small collection that `range` covers. Packs it if the cache of elements is full.
+    fn packed(&self, key: &str, range: &NameRange) -> Option<PackedCollection> {
+        match self.keys.hot.collection(key, self.position, range)? {
+            HotCollection::Packed(packed) => Some(packed),
+            HotCollection::Unread(_) if !self.engine().element_cache.is_full() => None,
+            HotCollection::Unread(group) => {
+                let mut walk = CachedWalk::new(self.engine(), &self.version, key, range)?;
+                // Ignores an error, because the caller's own walk gets it again.
+                let packed = PackedCollection::of(&mut walk, group).ok()?;
+                self.keys.hot.keep_collection(key, self.position, packed.clone());
+                packed
+            }
         }
     }
 
@@ -177,7 +199,12 @@ impl Snapshot for DiskSnapshot {
             return Ok(siblings);
         }
         let siblings = self.engine().siblings(&self.version, key)?;
-        self.keys.hot.keep(key, self.position, &siblings);
+        // A command for any other type looks its key up several times, so that key must be cached at once.
+        let is_string = siblings.iter().all(|sibling| sibling.value.string().is_some());
+        let is_optional = is_string && self.keys.hot.is_full_for(key, &siblings);
+        if !is_optional || caches::is_admitted(&self.engine().directory.read_speed) {
+            self.keys.hot.keep(key, self.position, &siblings);
+        }
         Ok(siblings)
     }
 
@@ -324,7 +351,10 @@ impl KeyStates for DiskSnapshot {
     }
 
     fn cursor(&self, key: &str, range: &NameRange) -> Option<Box<dyn RecordCursor + '_>> {
-        Some(Box::new(CachedWalk::new(self.engine(), &self.version, key, range)?))
+        match self.packed(key, range) {
+            Some(packed) => Some(packed.into_cursor()),
+            None => Some(Box::new(CachedWalk::new(self.engine(), &self.version, key, range)?)),
+        }
     }
 
     fn read_ahead(&self, key: &str, range: &NameRange, records: usize) {

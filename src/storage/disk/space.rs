@@ -82,6 +82,11 @@ impl DiskStorage {
         self.shared.published.load().engine().compactor.set_low_on_space(is_low);
     }
 
+    /// Lets the cache of frequently read keys use `bytes` more than [its own share](super::DiskOptions::hot_bytes), until the next call.
+    pub fn lend_cache_memory(&self, bytes: u64) {
+        self.shared.published.load().hot_keys().resize(self.generations.options.hot_bytes + bytes);
+    }
+
     /// Returns the approximate total size of the keys and values, including garbage that is not freed yet.
     pub fn key_bytes(&self) -> u64 {
         self.shared.published.load().engine().bytes()

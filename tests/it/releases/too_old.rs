@@ -23,7 +23,7 @@ const ADVICE: &str = "Nothing is lost: upgrade through each release, or upgrade 
 async fn start_old_peer() -> (u16, Arc<AtomicUsize>) {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
     let port = listener.local_addr().unwrap().port();
-    let refusal = "node 0 speaks version 8 of the protocol, this node versions 6 to 7";
+    let refusal = "node 0 speaks versions 8 to 9 of the protocol, this node versions 6 to 7";
     let address = Some(ClientAddress { host: "old".to_owned(), port: 6379 });
     let report = RoleReport {
         node: 1,

@@ -21,7 +21,7 @@ use causeway_checker::history::{Call, NodeId, Outcome, Replaces, Volume, What};
 use causeway_testkit::history::{Recorder, Sent, unanswered, written};
 use causeway_testkit::load::{Load, Plan, read_all};
 use causeway_testkit::redis::{cluster_with, with_all};
-use causeway_testkit::{Api, Cluster, Random, send, send_ok, setting, until};
+use causeway_testkit::{Api, Cluster, Launch, Random, send, send_ok, setting, until};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tokio::task::JoinHandle;
@@ -43,6 +43,13 @@ const MARKERS: u32 = 200;
 
 fn previous() -> PathBuf {
     setting("CAUSEWAY_PREVIOUS").into()
+}
+
+/// Makes a launch run a program; `None` is this version, with the setting that keeps the way back open.
+fn reversibly(launch: &Launch, program: Option<&Path>) -> Launch {
+    const COMPRESSION: &str = "CAUSEWAY_TABLE_COMPRESSION";
+    let launch = launch.clone().of(program).without(COMPRESSION);
+    if program.is_none() { launch.with(COMPRESSION, "0") } else { launch }
 }
 
 /// Starts three nodes of the previous version, with Redis ports and with links that can be cut.
@@ -116,7 +123,7 @@ impl Upgrade {
 
     /// Starts a stopped node with a program; `None` is this version. Once it is ready, its writers must succeed.
     async fn start_again(&mut self, node: usize, program: Option<&Path>) {
-        let started = self.cluster.launches[node].clone().of(program).start_ready().await;
+        let started = reversibly(&self.cluster.launches[node], program).start_ready().await;
         self.cluster.nodes.insert(node, started);
         self.recorder.node(node as NodeId, What::Up(Volume::Kept));
         self.ledger.down[node].store(false, Ordering::SeqCst);
@@ -191,7 +198,7 @@ impl Upgrade {
 
 /// Kills a node, and starts it with another program; `None` is this version.
 async fn switch(cluster: &mut Cluster, node: usize, program: Option<&Path>) {
-    cluster.launches[node] = cluster.launches[node].clone().of(program);
+    cluster.launches[node] = reversibly(&cluster.launches[node], program);
     cluster.restart(node).await;
 }
 

@@ -89,6 +89,11 @@ impl ElementCache {
         &self.shards[self.hasher.hash_one(prefix) as usize % self.shards.len()]
     }
 
+    /// Whether the cache is at its limit, or an eviction has only just made some space.
+    pub(crate) fn is_full(&self) -> bool {
+        self.bytes.load(Relaxed) >= self.max_bytes - self.max_bytes / 16
+    }
+
     /// Returns the cached range that contains `address`, if that range is valid at the read version `version`.
     pub(crate) fn around(&self, prefix: &ElementPrefix, address: &[u8], version: SeqNo) -> Option<Arc<CachedRange>> {
         let mut shard = self.shard(prefix).lock();

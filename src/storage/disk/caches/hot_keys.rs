@@ -11,21 +11,27 @@
 
 use std::hash::BuildHasher;
 
-use causeway_protocol::types::{Key, Sibling, Siblings};
+use causeway_protocol::types::{Key, NameRange, RecordGroup, Sibling, Siblings};
 use foldhash::quality::RandomState;
 use parking_lot::{Mutex, MutexGuard};
 use quick_cache::Weighter;
 use quick_cache::unsync::{Cache, DefaultLifecycle};
 
+use super::packed::{self, PackedCollection};
+
 /// The number of cache shards. It is low enough that, with the default settings, the largest value fits into one shard.
 const SHARDS: u64 = 32;
 /// The memory overhead of an entry besides its key and values: a slot of the cache, allocations, and fields of siblings.
-const ENTRY_BYTES: usize = 128;
+const ENTRY_BYTES: usize = 160;
 const SIBLING_BYTES: usize = size_of::<Sibling>() + 16;
 
 fn memory_bytes(siblings: &Siblings) -> usize {
     siblings.iter().map(|sibling| sibling.size() + SIBLING_BYTES).sum::<usize>()
         + size_of_val(siblings.element_counts.groups()) * 2
+}
+
+fn weight(key: &str, siblings: &Siblings) -> u64 {
+    (ENTRY_BYTES + key.len() + memory_bytes(siblings)) as u64
 }
 
 pub(crate) struct HotKeyCache {
@@ -36,31 +42,68 @@ pub(crate) struct HotKeyCache {
 struct CacheShard {
     /// The position of the last commit that wrote a key of this cache shard, cached or not.
     changed: u64,
-    entries: Cache<Key, VersionedEntry, StateWeighter, RandomState>,
+    /// The highest capacity that `entries` has had.
+    peak_bytes: u64,
+    entries: CacheEntries,
+}
+
+type CacheEntries = Cache<Key, VersionedEntry, StateWeighter, RandomState>;
+
+fn new_entries(bytes: u64) -> CacheEntries {
+    let estimate = usize::try_from(bytes).unwrap_or(usize::MAX) / (2 * ENTRY_BYTES);
+    Cache::with(estimate, bytes, StateWeighter, RandomState::default(), DefaultLifecycle::default())
 }
 
 struct VersionedEntry {
     /// The value is valid for snapshots from this log position on.
     position: u64,
     value: Siblings,
+    /// `Some(None)` if the key's collection can't be packed.
+    elements: Option<Option<PackedCollection>>,
+}
+
+impl VersionedEntry {
+    fn new(position: u64, value: &Siblings) -> Self {
+        Self { position, value: value.clone(), elements: None }
+    }
+}
+
+/// What the cache has of a key's small collection.
+pub(crate) enum HotCollection {
+    Packed(PackedCollection),
+    /// Nobody has tried to pack these records yet.
+    Unread(RecordGroup),
 }
 
 struct StateWeighter;
 
 impl Weighter<Key, VersionedEntry> for StateWeighter {
     fn weight(&self, key: &Key, entry: &VersionedEntry) -> u64 {
-        (ENTRY_BYTES + key.len() + memory_bytes(&entry.value)) as u64
+        let packed = entry.elements.iter().flatten().map(|packed| packed.memory_bytes());
+        weight(key, &entry.value) + packed.sum::<usize>() as u64
     }
 }
 
 impl HotKeyCache {
     pub(crate) fn new(bytes: u64) -> Self {
-        let estimate = usize::try_from(bytes / SHARDS).unwrap_or(usize::MAX) / (2 * ENTRY_BYTES);
-        let entries = || {
-            Cache::with(estimate, bytes / SHARDS, StateWeighter, RandomState::default(), DefaultLifecycle::default())
-        };
-        let shard = |_| CacheShard { changed: 0, entries: entries() };
+        let shard = |_| CacheShard { changed: 0, peak_bytes: bytes / SHARDS, entries: new_entries(bytes / SHARDS) };
         Self { shards: (0..SHARDS).map(shard).map(Mutex::new).collect(), hasher: RandomState::default() }
+    }
+
+    /// Changes the capacity, and evicts what no longer fits.
+    pub(crate) fn resize(&self, bytes: u64) {
+        let bytes = bytes / SHARDS;
+        for shard in &self.shards {
+            let CacheShard { peak_bytes, entries, .. } = &mut *shard.lock();
+            // A cache keeps the slots of evicted entries, so a much smaller one begins anew.
+            if bytes < *peak_bytes - *peak_bytes / 8 {
+                *entries = new_entries(bytes);
+                *peak_bytes = bytes;
+            } else if bytes != entries.capacity() {
+                entries.set_capacity(bytes);
+                *peak_bytes = bytes.max(*peak_bytes);
+            }
+        }
     }
 
     /// The value of `key` in the snapshot at the log position `position`, if it is cached.
@@ -73,8 +116,34 @@ impl HotKeyCache {
     pub(crate) fn keep(&self, key: &str, position: u64, value: &Siblings) {
         let mut shard = self.shard(key);
         if shard.changed <= position {
-            shard.entries.insert(key.into(), VersionedEntry { position, value: value.clone() });
+            shard.entries.insert(key.into(), VersionedEntry::new(position, value));
         }
+    }
+
+    /// Returns the key's collection in the snapshot at `position`, if the key is cached, and a read of `range` can use the packed form.
+    pub(crate) fn collection(&self, key: &str, position: u64, range: &NameRange) -> Option<HotCollection> {
+        let shard = self.shard(key);
+        let entry = shard.entries.peek(key).filter(|entry| entry.position <= position)?;
+        let group = packed::small_collection(&entry.value, range)?;
+        match &entry.elements {
+            None => Some(HotCollection::Unread(group)),
+            Some(packed) => packed.clone().map(HotCollection::Packed),
+        }
+    }
+
+    /// Adds the collection that was read from the snapshot at `position` to its key, unless a later commit has written the key.
+    pub(crate) fn keep_collection(&self, key: &str, position: u64, packed: Option<PackedCollection>) {
+        let mut shard = self.shard(key);
+        if let Some(entry) = shard.entries.peek(key).filter(|entry| entry.position <= position) {
+            let entry = VersionedEntry { elements: Some(packed), ..VersionedEntry::new(entry.position, &entry.value) };
+            shard.entries.insert(key.into(), entry);
+        }
+    }
+
+    /// Whether the part of the cache for this key has no space for its value.
+    pub(crate) fn is_full_for(&self, key: &str, value: &Siblings) -> bool {
+        let entries = &self.shard(key).entries;
+        entries.weight() + weight(key, value) > entries.capacity()
     }
 
     /// Updates the cache for the commit that ends at `position`, before readers see it. `value` is `None` if it is not known.
@@ -83,7 +152,7 @@ impl HotKeyCache {
         shard.changed = position;
         let Some(value) = value else { return drop(shard.entries.remove(key)) };
         let Some(mut entry) = shard.entries.get_mut(key) else { return };
-        let newer = VersionedEntry { position, value: value.clone() };
+        let newer = VersionedEntry::new(position, value);
         // A longer value is inserted again, because only an insert evicts other entries to keep the cache within its capacity.
         if memory_bytes(value) <= memory_bytes(&entry.value) {
             *entry = newer;
@@ -159,5 +228,12 @@ mod tests {
             hot.replace(&format!("key {key}"), 2, Some(&longer));
         }
         assert!(weight() <= 1 << 20, "{} after the values have grown", weight());
+        hot.resize(4 << 20);
+        (0..100_000).for_each(|key| hot.keep(&format!("key {key}"), 2, &written_at(2)));
+        assert!(weight() <= 4 << 20 && weight() > 2 << 20, "{} with more memory", weight());
+        hot.resize(7 << 19);
+        assert!(weight() <= 7 << 19 && weight() > 2 << 20, "{} with an eighth less", weight());
+        hot.resize((7 << 19) - SHARDS);
+        assert_eq!(weight(), 0);
     }
 }

@@ -19,7 +19,6 @@ use crate::disk::DiskOptions;
 use crate::disk::caches::empty_ranges::EmptyRanges;
 use crate::disk::caches::hot_keys::HotKeyCache;
 use crate::disk::engine::Engine;
-use crate::disk::engine::strays::HiddenStrays;
 use crate::disk::migration::reap_index::StaleReapKeys;
 use crate::disk::values::pages::PageCache;
 use crate::files::{self, FileResult};
@@ -81,7 +80,6 @@ impl Generations {
     }
 
     fn generation(&self, number: u64, path: PathBuf, stays: bool) -> Result<Generation, StorageError> {
-        let _hidden = HiddenStrays::hide(&path)?;
         let engine =
             Some(Engine::open(&path, self.directory.clone(), self.options, DamageTracker::new(self.found.clone()))?);
         Ok(Generation { number, path, engine, stays: AtomicBool::new(stays), remover: self.remover.clone() })

@@ -8,6 +8,7 @@ use std::fs::{self, File, TryLockError};
 use std::io;
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
 
 use causeway_protocol::format::identity::{self, StoredIdentity, StoredRemovals};
@@ -38,6 +39,8 @@ pub(crate) struct LockedDirectory {
     pub(super) identity: Mutex<StoredIdentity>,
     /// Held while the identity file is written, so that readers of `identity` never wait for the disk.
     updating: Mutex<()>,
+    /// Whether the options allow compressed tables, and all members could open them.
+    pub(super) may_begin_compression: AtomicBool,
     pub(super) waits: Arc<DiskWaits>,
     pub(super) read_speed: Arc<ReadSpeed>,
     has_hard_links: OnceLock<bool>,
@@ -67,6 +70,7 @@ pub(super) fn claim(path: &Path, identity: &StoreIdentity) -> Result<LockedDirec
         path: path.to_owned(),
         identity: Mutex::new(stored),
         updating: Mutex::default(),
+        may_begin_compression: AtomicBool::new(false),
         read_speed: ReadSpeed::new(waits.clone()).into(),
         waits,
         has_hard_links: OnceLock::new(),

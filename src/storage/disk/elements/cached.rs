@@ -12,6 +12,7 @@ use super::read::record_damage;
 use crate::StorageError;
 use crate::disk::caches::cached_range::{Addresses, CachedRange};
 use crate::disk::caches::empty_ranges::Listing;
+use crate::disk::caches::is_admitted;
 use crate::disk::engine::read_versions::ReadVersion;
 use crate::disk::engine::{Engine, UserKey, UserValue};
 
@@ -28,6 +29,8 @@ pub(crate) struct CachedWalk<'a> {
     /// The range of element names that this walk has yet to add to the cache. It covers the records that were read but not cached
     /// yet, and the unread rest of the current subrange. `None` if the walk has stopped caching for this subrange.
     uncached: Option<Addresses>,
+    /// Whether the walk caches its records even if the cache is full.
+    is_read_ahead: bool,
 }
 
 enum WalkedRange<'a> {
@@ -74,6 +77,7 @@ impl<'a> CachedWalk<'a> {
             rest,
             passed: CachedRange::default(),
             uncached: None,
+            is_read_ahead: false,
         })
     }
 
@@ -85,6 +89,7 @@ impl<'a> CachedWalk<'a> {
     /// Reads up to `records` records into the cache. Stops at a record that is already cached or too large. Ignores an error,
     /// because the read that needs the record will get the same error.
     pub(crate) fn read_ahead(mut self, records: usize) {
+        self.is_read_ahead = true;
         for _ in 0..records {
             if self.advance() != Ok(true) || self.uncached.is_none() {
                 break;
@@ -181,7 +186,10 @@ impl<'a> CachedWalk<'a> {
             }
         };
         let read = move |subrange: Range<&[u8]>| engine.reader.range(version, subrange, is_reverse);
-        let keys = prefix.stored(self.uncached.insert(uncached));
+        let keys = prefix.stored(&uncached);
+        let is_kept =
+            self.is_read_ahead || !engine.element_cache.is_full() || is_admitted(&engine.directory.read_speed);
+        self.uncached = is_kept.then_some(uncached);
         self.passed.clear();
         let left = Box::new(Listing::new(engine.element_gaps.clone(), keys, is_reverse, version.seqno, read));
         Some(WalkedRange::Stored { current: None, left })

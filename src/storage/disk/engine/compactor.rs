@@ -3,7 +3,7 @@
 //! Promises: if one thread fails, both end and all later commits fail. Writers wait when the threads lag far behind, so memory and
 //! the number of tables that a read searches stay bounded. A damaged table stops compaction, and a compaction waits if the disk has
 //! too little free space for it. In both cases, commits continue until there are too many tables. If many records are tombstones,
-//! which listings have to skip, a full compaction runs. [`table_gc`] runs when there is no other work. Full compactions and
+//! which listings have to skip, or if scans [seek in many runs](super::seeks), a full compaction runs. [`table_gc`] runs when there is no other work. Full compactions and
 //! `table_gc` wait for the end of a [mass deletion](super::mass_deletion).
 //!
 //! *Maintenance* is work that only frees space, and that no commit needs. It stops long before writers would have to wait.
@@ -13,6 +13,7 @@
 //!
 //! Most reads wait while the engine syncs its list of tables. A compaction that hangs counts as a stall only once writers wait for it.
 
+mod compression;
 mod flush;
 
 use std::collections::VecDeque;
@@ -29,15 +30,18 @@ use parking_lot::{Condvar, Mutex};
 use rustix::io::Errno;
 
 use super::mass_deletion::{MassDeletion, TreeSize};
+use super::opener::{self, TreeOpener};
 use super::read_versions::ReadVersions;
 use super::replaced_tables::ReplacedTables;
+use super::seeks::ElementScans;
 use super::table_gc::{self, DiskCapacity, GcAction, MAX_FULL_COMPACTION_BYTES, TableGc};
+use super::table_runs::TableRuns;
 use super::tree_reader::table_error;
 use super::unfinished_tables::UnfinishedTables;
 use super::write_buffer::WriteBuffer;
 use crate::StorageError;
 use crate::damage::DamageTracker;
-use crate::disk::directory::{self, LockedDirectory};
+use crate::disk::directory;
 
 /// Writers wait when this many sealed write buffers are not flushed yet.
 const MAX_SEALED_BUFFERS: usize = 4;
@@ -65,9 +69,6 @@ const LAST_BYTES: u64 = 2 << 20;
 const MIN_TOMBSTONES: u64 = 500;
 const RECORDS_PER_TOMBSTONE: u64 = 16;
 
-/// The size of the tables that a compaction writes.
-const TABLE_BYTES: u64 = 32 << 20;
-
 /// The disk space that a leveled compaction must leave free for flushes and commits. A small compaction needs a margin
 /// of only half its own size.
 const MARGIN_BYTES: u64 = 128 << 20;
@@ -85,10 +86,10 @@ pub(crate) struct Compactor {
 }
 
 struct CompactorShared {
-    tree: AnyTree,
+    opener: TreeOpener,
     versions: ReadVersions,
     damage: DamageTracker,
-    directory: Arc<LockedDirectory>,
+    scans: Arc<ElementScans>,
     state: Mutex<CompactorState>,
     changed: Condvar,
     /// Held while a table is added to level 0, and while [`table_gc`] rewrites tables. Reads take the table that was added last for
@@ -153,19 +154,19 @@ pub(crate) struct SealedBuffer {
 }
 
 impl Compactor {
-    pub(crate) fn start(
-        tree: AnyTree,
+    pub(super) fn start(
+        opener: TreeOpener,
         versions: ReadVersions,
         damage: DamageTracker,
-        directory: Arc<LockedDirectory>,
+        scans: Arc<ElementScans>,
     ) -> io::Result<Self> {
-        let tables_version = tree.current_version().id();
+        let tables_version = versions.tree().current_version().id();
         let state = Mutex::new(CompactorState { may_compact: true, tables_version, ..CompactorState::default() });
         let shared = Arc::new(CompactorShared {
-            tree,
+            opener,
             versions,
             damage,
-            directory,
+            scans,
             state,
             changed: Condvar::new(),
             level_0: Mutex::default(),
@@ -216,7 +217,7 @@ impl Compactor {
         let frees_space = self.shared.state.lock().wants_flush;
         // A flush helps to drop tombstones only if a full compaction follows it. While level 0 is at its maximum depth, the compactor
         // must compact that level first, and runs no full compaction.
-        let is_compacting = self.shared.tree.l0_run_count() < MAX_L0_DEPTH;
+        let is_compacting = self.shared.tree().l0_run_count() < MAX_L0_DEPTH;
         let drops_tombstones = buffer.tombstone_count() > 0 && is_compacting && self.shared.has_many_tombstones(buffer);
         ((frees_space && buffer.record_count() > 0) || drops_tombstones) && !self.shared.awaits_end_of_deletion()
     }
@@ -224,7 +225,7 @@ impl Compactor {
     /// Whether work that only frees space (*maintenance*) may run. That requires that flushes and compactions are far from the
     /// backlog at which commits must wait.
     pub(crate) fn allows_maintenance(&self) -> bool {
-        let tree = &self.shared.tree;
+        let tree = self.shared.tree();
         let is_deep = tree.l0_run_count() >= MAX_L0_DEPTH_FOR_MAINTENANCE;
         let is_compaction_due = tree.level_table_count(0).unwrap_or(0) >= L0_TABLES.into();
         let state = self.shared.state.lock();
@@ -236,7 +237,7 @@ impl Compactor {
     pub(crate) fn has_capacity_for(&self, buffer: &WriteBuffer) -> bool {
         let sealed = self.shared.state.lock().sealed_bytes();
         sealed + buffer.memory_bytes() < self.shared.free_bytes()
-            && self.shared.tree.l0_run_count() < MAX_L0_DEPTH_FOR_EARLY_FLUSH
+            && self.shared.tree().l0_run_count() < MAX_L0_DEPTH_FOR_EARLY_FLUSH
     }
 
     /// Returns a version number of the set of tables. The number changes soon after each flush or compaction.
@@ -266,7 +267,7 @@ impl Compactor {
     /// Waits until no leveled compaction is due, or none can run. A compaction can take much memory: it holds one block of each
     /// sorted run, and a block can contain a long value.
     pub(crate) fn wait_for_compactions(&self) -> Result<(), StorageError> {
-        let is_due = || self.shared.space_for(&leveled(self.shared.free_bytes())).is_some();
+        let is_due = || self.shared.space_for(&leveled(&self.shared.tree(), self.shared.free_bytes())).is_some();
         self.wait_until(|_, state| !state.limits_depth() || !is_due())
     }
 
@@ -288,9 +289,15 @@ impl Compactor {
         self.shared.compacting.lock()
     }
 
+    /// Waits until the compactor has ended a round. Nothing else may notify it meanwhile.
+    #[cfg(test)]
+    pub(crate) fn wait_for_round(&self) {
+        self.shared.changed.wait(&mut self.shared.state.lock());
+    }
+
     #[cfg(test)]
     pub(crate) fn level_0_depth(&self) -> usize {
-        self.shared.tree.l0_run_count()
+        self.shared.tree().l0_run_count()
     }
 
     #[cfg(test)]
@@ -302,12 +309,13 @@ impl Compactor {
     }
 
     fn wait_until(&self, condition: impl Fn(&AnyTree, &CompactorState) -> bool) -> Result<(), StorageError> {
-        let CompactorShared { tree, changed, directory, level_0, .. } = &*self.shared;
+        let CompactorShared { opener, changed, level_0, .. } = &*self.shared;
         let mut state = self.shared.state.lock();
         let earlier_tries = state.full_disk_tries;
         let mut wait = None;
-        let mut next_table = tree.next_table_id();
+        let mut next_table = self.shared.tree().next_table_id();
         loop {
+            let tree = &self.shared.tree();
             if let Some(failure) = &state.failure {
                 return Err(StorageError::Engine(failure.clone()));
             }
@@ -324,7 +332,7 @@ impl Compactor {
             let awaits_compaction = state.sealed.is_empty() || level_0.is_locked();
             let earlier_table = std::mem::replace(&mut next_table, tree.next_table_id());
             if awaits_compaction && next_table == earlier_table {
-                wait.get_or_insert_with(|| directory.waits.begin());
+                wait.get_or_insert_with(|| opener.directory.waits.begin());
             } else {
                 wait = None;
             }
@@ -346,9 +354,14 @@ impl Drop for Compactor {
 }
 
 impl CompactorShared {
+    fn tree(&self) -> Arc<AnyTree> {
+        self.versions.tree()
+    }
+
     /// Runs work that writes tables. Returns `false` if the work failed because the disk was full.
     fn write_unless_full(&self, work: impl FnOnce() -> lsm_tree::Result<()>) -> Result<bool, StorageError> {
-        let written = self.unfinished.track(&self.tree, work).map_err(|error| table_error(&self.tree, error))?;
+        let tree = &self.tree();
+        let written = self.unfinished.track(tree, work).map_err(|error| table_error(tree, error))?;
         if let Err(error) = &written {
             tracing::warn!("the storage engine waits for disk space to write a table: {error}");
             self.state.lock().is_over_quota = error.kind() == io::ErrorKind::QuotaExceeded;
@@ -365,13 +378,15 @@ impl CompactorShared {
     fn compact(&self) {
         let mut table_gc = TableGc::default();
         let mut replaced = ReplacedTables::default();
+        let mut may_reopen = true;
         while self.wait_for_tables() {
+            let tree = &self.tree();
             #[cfg(test)]
             let _compacting = self.compacting.lock();
             self.attempt("compact tables", || {
                 let round = || {
-                    replaced.delete_unread(&self.tree, &self.versions)?;
-                    replaced.track(&self.tree, &self.versions, || self.run_round(&mut table_gc))
+                    replaced.delete_unread(tree, &self.versions)?;
+                    replaced.track(tree, &self.versions, || self.run_round(&mut table_gc))
                 };
                 let compacted = self.write_unless_full(round).map(drop);
                 match self.damage.track_damage(compacted) {
@@ -382,30 +397,35 @@ impl CompactorShared {
                     other => other,
                 }
             });
+            may_reopen = may_reopen && self.adjust_compression(&mut table_gc, &replaced);
             // The engine does not say whether it compacted anything, so compare the ids of its lists of tables.
-            let version = self.tree.current_version().id();
+            let version = tree.current_version().id();
             let is_tight = self.free_bytes() < TIGHT_BYTES;
             let mut state = self.state.lock();
-            state.may_compact |= std::mem::replace(&mut state.tables_version, version) != version && !is_tight;
+            if std::mem::replace(&mut state.tables_version, version) != version {
+                state.may_compact |= !is_tight;
+                self.scans.reset();
+            }
             self.changed.notify_all();
         }
     }
 
     /// Runs the most urgent compaction, if there is one.
     fn run_round(&self, table_gc: &mut TableGc) -> lsm_tree::Result<()> {
-        let Self { tree, versions, .. } = self;
+        let (tree, versions) = (&self.tree(), &self.versions);
         if self.unfinished.exist() {
             let _no_flush = self.flushing.lock();
             self.unfinished.remove(tree)?;
         }
         let free = self.free_bytes();
-        let leveled = leveled(free);
+        let leveled = leveled(tree, free);
         let needed = self.space_for(&leveled);
         let is_awaited = needed.is_some_and(|bytes| bytes + MARGIN_BYTES.min(bytes / 2) >= free);
         if !std::mem::replace(&mut self.state.lock().awaits_space, is_awaited) && is_awaited {
             tracing::warn!(needed, free, "a compaction waits for disk space: reads get slower meanwhile");
         }
         if needed.is_some() && !is_awaited {
+            self.raise_format_for(tree)?;
             return tree.compact(Arc::new(leveled), versions.oldest_needed());
         }
         if self.awaits_end_of_deletion() {
@@ -417,14 +437,18 @@ impl CompactorShared {
         // Estimates how many bytes a full compaction would write. While readers still use older tables, it must copy the garbage,
         // too.
         let kept = if tree.version_free_list_len() == 0 { table_gc.usage.live() } else { table_gc.usage.all };
-        let slows_listings = self.has_many_tombstones(&WriteBuffer::default()) && capacity.fits(kept);
-        if slows_listings || action == Some(GcAction::CompactAll) {
-            tree.major_compact(TABLE_BYTES, versions.oldest_needed())?;
+        let slows_scans = self.has_many_tombstones(&WriteBuffer::default())
+            || (tree.disk_space() <= MAX_FULL_COMPACTION_BYTES
+                && self.scans.need_full_compaction(&TableRuns::of(tree)));
+        if (slows_scans && capacity.fits(kept)) || action == Some(GcAction::CompactAll) {
+            self.raise_format_for(tree)?;
+            tree.major_compact(table_bytes(tree), versions.oldest_needed())?;
             // Counts the tombstones that the compaction has kept. Skips level 0, which has only tables that were flushed meanwhile.
             let version = tree.current_version();
             let compacted = version.iter_levels().skip(1).flat_map(|level| level.iter()).flat_map(|run| run.iter());
             self.state.lock().kept_tombstones = compacted.map(Table::tombstone_count).sum();
         } else if let Some(GcAction::Rewrite(range)) = action {
+            self.raise_format_for(tree)?;
             let _level_0 = self.level_0.lock();
             table_gc::rewrite(tree, &range, versions.oldest_needed())?;
         }
@@ -433,7 +457,7 @@ impl CompactorShared {
 
     /// Whether the work that frees space must wait, because a mass deletion is in progress and the disk has enough free space.
     fn awaits_end_of_deletion(&self) -> bool {
-        let size = TreeSize { records: self.tree.approximate_len() as u64, bytes: self.tree.disk_space() };
+        let size = TreeSize { records: self.tree().approximate_len() as u64, bytes: self.tree().disk_space() };
         let mut mass_deletion = self.mass_deletion.lock();
         let is_awaited = mass_deletion.is_awaited(&self.versions.newest_buffer(), size, Instant::now());
         drop(mass_deletion);
@@ -443,8 +467,8 @@ impl CompactorShared {
 
     /// Returns an upper bound for the bytes that the next leveled compaction writes. Returns `None` if no compaction is due.
     fn space_for(&self, leveled: &Leveled) -> Option<u64> {
-        let version = self.tree.current_version();
-        match leveled.choose(&version, self.tree.tree_config(), &Default::default()) {
+        let version = self.tree().current_version();
+        match leveled.choose(&version, self.tree().tree_config(), &Default::default()) {
             Choice::DoNothing => None,
             Choice::Move(_) | Choice::Drop(_) => Some(0),
             Choice::Merge(input) => {
@@ -458,23 +482,23 @@ impl CompactorShared {
         let CompactorState { is_low_on_space, awaits_space, .. } = *self.state.lock();
         // Level 0 counts as full if it has very many sorted runs, or if its compaction waits for disk space. The second rule applies
         // only to a large tree: all tables of a small tree fit into level 0, so garbage collection may keep adding tables there.
-        let is_level_0_full = (awaits_space && self.tree.disk_space() > MAX_FULL_COMPACTION_BYTES)
-            || self.tree.l0_run_count() >= MAX_L0_DEPTH_FOR_EARLY_FLUSH;
+        let is_level_0_full = (awaits_space && self.tree().disk_space() > MAX_FULL_COMPACTION_BYTES)
+            || self.tree().l0_run_count() >= MAX_L0_DEPTH_FOR_EARLY_FLUSH;
         DiskCapacity { free: self.free_bytes(), is_low: is_low_on_space, is_level_0_full }
     }
 
     /// Returns the free disk space without `LAST_BYTES`. If the query fails, returns `u64::MAX`: the next write then reports the fault.
     fn free_bytes(&self) -> u64 {
-        directory::space(&self.tree.tree_config().path).map_or(u64::MAX, |space| space.free.saturating_sub(LAST_BYTES))
+        directory::space(&self.opener.path).map_or(u64::MAX, |space| space.free.saturating_sub(LAST_BYTES))
     }
 
     /// Whether the tables and `buffer` together have so many tombstones that a full compaction is due once `buffer` is flushed.
     fn has_many_tombstones(&self, buffer: &WriteBuffer) -> bool {
-        let tombstones = buffer.tombstone_count() + self.tree.tombstone_count();
+        let tombstones = buffer.tombstone_count() + self.tree().tombstone_count();
         let tombstones = tombstones.saturating_sub(self.state.lock().kept_tombstones);
         tombstones >= MIN_TOMBSTONES
-            && tombstones * RECORDS_PER_TOMBSTONE >= (self.tree.approximate_len() + buffer.record_count()) as u64
-            && self.tree.disk_space() <= MAX_FULL_COMPACTION_BYTES
+            && tombstones * RECORDS_PER_TOMBSTONE >= (self.tree().approximate_len() + buffer.record_count()) as u64
+            && self.tree().disk_space() <= MAX_FULL_COMPACTION_BYTES
     }
 
     /// Stops compaction permanently. Another attempt would hit the same damage, and leave unfinished tables on the disk.
@@ -507,11 +531,17 @@ impl CompactorShared {
     }
 }
 
+/// Returns the size of the tables that a compaction writes. Compressed tables are smaller, so that a compaction rewrites about as many
+/// records, in about the same time and memory.
+fn table_bytes(tree: &AnyTree) -> u64 {
+    if opener::compresses(tree) { 16 << 20 } else { 32 << 20 }
+}
+
 /// Returns the compaction strategy for a disk with `free` bytes available. A compaction of level 0 may rewrite 1 GiB,
 /// which is more than the default disk reserve. So on a nearly full disk, the first two levels get half their usual
 /// size, and the other levels keep their size.
-fn leveled(free: u64) -> Leveled {
-    let leveled = Leveled::default().with_table_target_size(TABLE_BYTES);
+fn leveled(tree: &AnyTree, free: u64) -> Leveled {
+    let leveled = Leveled::default().with_table_target_size(table_bytes(tree));
     if free >= AMPLE_BYTES {
         leveled.with_l0_threshold(L0_TABLES)
     } else {

@@ -12,6 +12,7 @@
 //! | `current_version`, `Table`, `TableId`, `KeyRange` | the tables of each level, with their sizes and ranges ([`table_runs`]) |
 //! | `get_version_history_lock` | deleting replaced tables early ([`replaced_tables`]) |
 //! | `next_table_id`; failed work leaves the tree unchanged | repeating work after a full disk ([`unfinished_tables`]) |
+//! | a second handle of an open directory reads the same tables | changing the compression ([`opener`]) |
 //! | `Choice` | the disk space that the next compaction needs |
 //! | `table::filter` | looking a key up in one table |
 //! | `table::block`, `Block`, `IndexBlock` | sampling the records of a table ([`survey`]) |
@@ -21,10 +22,12 @@
 pub(super) mod compactor;
 mod key_group;
 mod mass_deletion;
+mod opener;
 mod read_limit;
 pub(super) mod read_versions;
 mod replaced_tables;
-pub(super) mod strays;
+mod seeks;
+mod strays;
 mod survey;
 mod table_gc;
 mod table_runs;
@@ -43,16 +46,14 @@ use causeway_protocol::causality::Ancestry;
 use causeway_protocol::format;
 use causeway_protocol::replica::{AppliedDelete, Checkpoint, KeyUpdate, RecordChange};
 use causeway_protocol::types::Siblings;
-use lsm_tree::config::{
-    BlockSizePolicy, BloomConstructionPolicy, FilterPolicy, FilterPolicyEntry, PartitioningPolicy, PinningPolicy,
-    RestartIntervalPolicy,
-};
-use lsm_tree::{AbstractTree, Cache, Config, DescriptorTable, SequenceNumberCounter};
+use lsm_tree::{AbstractTree, SequenceNumberCounter};
 pub(super) use lsm_tree::{SeqNo, UserKey, UserValue};
 
 use self::compactor::{Compactor, SealedBuffer};
+use self::opener::TreeOpener;
 use self::read_versions::{ReadVersion, ReadVersions};
-use self::tree_reader::{Records, TreeReader, engine_error};
+use self::seeks::ElementScans;
+use self::tree_reader::{Records, TreeReader};
 use self::write_buffer::WriteBuffer;
 use super::DiskOptions;
 use super::caches::empty_ranges::EmptyRanges;
@@ -65,7 +66,6 @@ use super::values::value_files::{FileUsage, NewPointers, ValueFiles};
 use crate::StorageError;
 use crate::damage::DamageTracker;
 
-const MAX_OPEN_FILES: usize = 256;
 /// The maximum number of ranges in each of the two caches of element ranges that reads skip (`element_gaps` and `hidden_runs`). Each
 /// range takes at most 1.2 KB of memory.
 const MAX_ELEMENT_GAPS: usize = 8_192;
@@ -146,21 +146,22 @@ impl Engine {
         options: DiskOptions,
         damage: DamageTracker,
     ) -> Result<Self, StorageError> {
-        tables::check(path)?;
         // Sequence numbers begin at 1, so that no snapshot of the engine has the number 0.
         let seqno = SequenceNumberCounter::new(1);
-        let tree = config(path, &seqno, options).open().map_err(|error| engine_error(path, error))?;
+        let opener = TreeOpener::new(path, directory.clone(), seqno.clone(), options.cache_bytes);
+        let tree = opener.open()?;
         seqno.fetch_max(tree.get_highest_persisted_seqno().map_or(0, |highest| highest + 1));
-        let versions = ReadVersions::new(seqno.clone());
+        let versions = ReadVersions::new(tree, seqno.clone());
         let write_buffer_bytes = options.write_buffer_bytes;
         versions.add_buffer(WriteBuffer::with_capacity(write_buffer_bytes));
-        let compactor = Compactor::start(tree.clone(), versions.clone(), damage.clone(), directory.clone())
+        let scans = Arc::<ElementScans>::default();
+        let compactor = Compactor::start(opener, versions.clone(), damage.clone(), scans.clone())
             .map_err(|error| StorageError::Engine(error.to_string()))?;
         let files = ValueFiles::open(path, directory.read_speed.clone())?;
         let pointed_bytes = AtomicU64::new(0);
         let engine = Self {
             compactor,
-            reader: TreeReader { tree, damage, speed: directory.read_speed.clone() }.into(),
+            reader: TreeReader { damage, scans, speed: directory.read_speed.clone() }.into(),
             seqno,
             versions,
             element_gaps: EmptyRanges::with_limit(MAX_ELEMENT_GAPS).into(),
@@ -221,7 +222,7 @@ impl Engine {
 
     /// Waits while the tree syncs a new list of its tables. The tree holds a lock meanwhile, which commits and reads of tables need.
     pub(super) fn wait_for_list_of_tables(&self) {
-        drop(self.reader.tree.current_version());
+        drop(self.versions.tree().current_version());
     }
 
     /// Whether the write buffer is full, and should be queued for a flush.
@@ -236,7 +237,7 @@ impl Engine {
 
     /// Returns the sequence number of the last write that all readers see, and that a restart would find in the tables.
     pub(super) fn settled(&self) -> SeqNo {
-        self.versions.oldest_needed().min(self.reader.tree.get_highest_persisted_seqno().unwrap_or(0))
+        self.versions.oldest_needed().min(self.versions.tree().get_highest_persisted_seqno().unwrap_or(0))
     }
 
     pub(super) fn begin_write(&self) -> EngineWrite {
@@ -308,25 +309,30 @@ impl Engine {
 
     /// Returns the total size of the tables, the write buffers, and the live values in value files.
     pub(super) fn bytes(&self) -> u64 {
-        self.reader.tree.disk_space() + self.unflushed_bytes() + self.files.used_bytes()
+        self.versions.tree().disk_space() + self.unflushed_bytes() + self.files.used_bytes()
+    }
+
+    #[cfg(test)]
+    pub(super) fn compresses(&self) -> bool {
+        opener::compresses(&self.versions.tree())
     }
 
     #[cfg(test)]
     pub(super) fn pinned_index_bytes(&self) -> usize {
-        self.reader.tree.pinned_block_index_size()
+        self.versions.tree().pinned_block_index_size()
     }
 
     /// lsm-tree lists its tables in a file `vN`, where N counts the versions of that list. Returns the path of the file that is
     /// `ahead` versions after the current one.
     #[cfg(all(test, target_os = "linux"))]
     pub(super) fn list_path(&self, ahead: u64) -> std::path::PathBuf {
-        let tree = &self.reader.tree;
+        let tree = self.versions.tree();
         tree.tree_config().path.join(format!("v{}", tree.current_version().id() + ahead))
     }
 
     #[cfg(all(test, target_os = "linux"))]
     pub(super) fn has_unlisted_tables(&self) -> bool {
-        let tree = &self.reader.tree;
+        let tree = self.versions.tree();
         let files = std::fs::read_dir(tree.tree_config().path.join(tables::TABLES)).expect("the folder exists");
         files.count() > tree.table_count()
     }
@@ -367,7 +373,7 @@ impl Engine {
     /// checkpoint of an empty store.
     pub(super) fn checkpoint(&self, version: &ReadVersion) -> Result<Checkpoint, StorageError> {
         let Some(bytes) = self.get(version, &RecordKey::Checkpoint.encode())? else {
-            return if self.reader.tree.table_count() == 0 {
+            return if self.versions.tree().table_count() == 0 {
                 Ok(Checkpoint::default())
             } else {
                 Err(StorageError::damaged("the store", "it has no checkpoint"))
@@ -389,24 +395,4 @@ impl Engine {
         }
         Ok(ancestry)
     }
-}
-
-/// Returns the settings for lsm-tree. Two of them each make reads a few percent faster: Bloom filters stay in memory, and data blocks
-/// have short restart intervals (the number of keys between two that are stored without prefix compression). A table's index takes up
-/// to a fortieth of the table's size, so only its top level stays in memory, and its partitions go through the block cache.
-fn config(path: &Path, seqno: &SequenceNumberCounter, options: DiskOptions) -> Config {
-    let bloom = |policy| FilterPolicyEntry::Bloom(policy);
-    Config::new(path, seqno.clone(), SequenceNumberCounter::default())
-        .use_cache(Arc::new(Cache::with_capacity_bytes(options.cache_bytes)))
-        .use_descriptor_table(Some(Arc::new(DescriptorTable::new(MAX_OPEN_FILES))))
-        .data_block_size_policy(BlockSizePolicy::all(4 << 10))
-        .data_block_restart_interval_policy(RestartIntervalPolicy::all(4))
-        .index_block_pinning_policy(PinningPolicy::all(true))
-        .filter_block_pinning_policy(PinningPolicy::all(true))
-        .index_block_partitioning_policy(PartitioningPolicy::all(true))
-        .filter_block_partitioning_policy(PartitioningPolicy::all(false))
-        .filter_policy(FilterPolicy::new([
-            bloom(BloomConstructionPolicy::FalsePositiveRate(0.0001)),
-            bloom(BloomConstructionPolicy::BitsPerKey(10.0)),
-        ]))
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
-use lsm_tree::{SeqNo, SequenceNumberCounter};
+use lsm_tree::{AnyTree, SeqNo, SequenceNumberCounter};
 
 use super::read_limit::ReadLimit;
 use super::write_buffer::WriteBuffer;
@@ -17,6 +17,7 @@ pub(crate) struct ReadVersions {
     /// The sequence number of the engine's next write.
     next: SequenceNumberCounter,
     pins: GcPins,
+    tree: Arc<ArcSwap<AnyTree>>,
     /// The write buffers that are not flushed, the newest first.
     buffers: Arc<ArcSwap<Vec<Arc<WriteBuffer>>>>,
     elements: Arc<ArcSwap<ElementState>>,
@@ -30,6 +31,12 @@ pub(crate) struct ReadVersion {
     pub(crate) buffers: Arc<Vec<Arc<WriteBuffer>>>,
     pub(crate) elements: Arc<ElementState>,
     pub(super) limit: Option<Arc<ReadLimit>>,
+    pub(super) tables: Arc<PinnedTables>,
+}
+
+/// The tree from which a read version reads. The tables that the version needs stay on the disk until this is dropped.
+pub(super) struct PinnedTables {
+    pub(super) tree: Arc<AnyTree>,
     _pin: GcPin,
 }
 
@@ -65,8 +72,20 @@ impl ReadVersion {
 }
 
 impl ReadVersions {
-    pub(crate) fn new(next: SequenceNumberCounter) -> Self {
-        Self { next, pins: GcPins::default(), buffers: Arc::default(), elements: Arc::default() }
+    pub(crate) fn new(tree: AnyTree, next: SequenceNumberCounter) -> Self {
+        let tree = ArcSwap::from_pointee(tree).into();
+        Self { next, pins: GcPins::default(), tree, buffers: Arc::default(), elements: Arc::default() }
+    }
+
+    /// Returns the tree to which flushes and compactions write.
+    pub(super) fn tree(&self) -> Arc<AnyTree> {
+        self.tree.load_full()
+    }
+
+    /// Gives future read versions a tree that was opened again. It must have the same tables as the old one, and no reader may need
+    /// any other table.
+    pub(super) fn replace_tree(&self, tree: AnyTree) {
+        self.tree.store(tree.into());
     }
 
     pub(crate) fn add_buffer(&self, newest: WriteBuffer) {
@@ -107,7 +126,10 @@ impl ReadVersions {
         // is then high enough to read the new table instead.
         let buffers = self.buffers.load_full();
         let pin = self.pins.pin(|| self.next.get());
-        ReadVersion { seqno: pin.position, buffers, elements: self.elements(), limit: None, _pin: pin }
+        let seqno = pin.position;
+        // Loads the tree last. If it is replaced right afterwards, the pin already keeps the new tree from deleting its tables.
+        let tables = PinnedTables { tree: self.tree(), _pin: pin }.into();
+        ReadVersion { seqno, buffers, elements: self.elements(), limit: None, tables }
     }
 
     /// Returns the watermark for compactions: the engine may drop the records that were replaced before this sequence number. All
@@ -129,7 +151,9 @@ mod tests {
     #[test]
     fn the_watermark_stays_below_the_oldest_read_version() {
         let next = SequenceNumberCounter::new(5);
-        let versions = ReadVersions::new(next.clone());
+        let directory = tempfile::tempdir().expect("a directory");
+        let tree = lsm_tree::Config::new(&directory, next.clone(), next.clone()).open().expect("a new tree");
+        let versions = ReadVersions::new(tree, next.clone());
         let first = versions.now();
         let second = versions.now();
         next.set(9);

@@ -26,6 +26,10 @@ impl ReplacedTables {
         outcome
     }
 
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
     /// Deletes the tables that no reader needs any more.
     pub(super) fn delete_unread(&mut self, tree: &AnyTree, versions: &ReadVersions) -> lsm_tree::Result<()> {
         let oldest_read = versions.oldest_read();

@@ -15,10 +15,10 @@ const HIDDEN: &str = "._causeway-hid-";
 
 /// A guard that gives foreign files their original names back when it is dropped. They were renamed to hide them from lsm-tree. This
 /// includes files that a killed process left renamed.
-pub(crate) struct HiddenStrays([PathBuf; 2]);
+pub(super) struct HiddenStrays([PathBuf; 2]);
 
 impl HiddenStrays {
-    pub(crate) fn hide(keys: &Path) -> io::Result<Self> {
+    pub(super) fn hide(keys: &Path) -> io::Result<Self> {
         let hidden = Self([keys.to_owned(), keys.join(TABLES)]);
         let is_version =
             |name: &OsStr| name.as_bytes().strip_prefix(b"v").map(OsStr::from_bytes).map(tables::is_number);

@@ -3,6 +3,8 @@
 use lsm_tree::table::filter::standard_bloom;
 use lsm_tree::{AbstractTree, AnyTree, InternalValue, KeyRange, SeqNo, Table};
 
+use crate::disk::record;
+
 /// The sorted runs of tables, the newest run first. The tables of a run are in key order, and don't overlap.
 pub(super) struct TableRuns(Vec<Vec<Table>>);
 
@@ -14,6 +16,13 @@ impl TableRuns {
 
     pub(super) fn all(&self) -> impl Iterator<Item = &Table> {
         self.0.iter().flatten()
+    }
+
+    /// Returns the number of runs that may have records of elements.
+    pub(super) fn with_elements(&self) -> usize {
+        let elements = record::elements_range();
+        let overlaps = |table: &Table| **range(table).min() < *elements.end && **range(table).max() >= *elements.start;
+        self.0.iter().filter(|run| run.iter().any(overlaps)).count()
     }
 
     /// Iterates over the tables whose key range contains `key`, the newest first.

@@ -11,6 +11,7 @@ use itertools::{EitherOrBoth, Itertools};
 use lsm_tree::{AbstractTree, AnyTree, Guard, UserKey, UserValue};
 
 use super::read_versions::ReadVersion;
+use super::seeks::ElementScans;
 use super::tables;
 use super::write_buffer::BufferedValue;
 use crate::damage::DamageTracker;
@@ -23,8 +24,8 @@ const USUAL_SEEK: Duration = USUAL_LOOKUP.saturating_mul(4);
 pub(crate) type Records = Box<dyn Iterator<Item = Result<(UserKey, UserValue), StorageError>> + Send>;
 
 pub(crate) struct TreeReader {
-    pub(crate) tree: AnyTree,
     pub(crate) damage: DamageTracker,
+    pub(super) scans: Arc<ElementScans>,
     pub(super) speed: Arc<ReadSpeed>,
 }
 
@@ -38,8 +39,9 @@ impl TreeReader {
 
     fn get_from_tables(&self, version: &ReadVersion, key: &[u8]) -> Result<Option<UserValue>, StorageError> {
         version.count_read(key.len())?;
-        let found = self.speed.read(USUAL_LOOKUP, || self.tree.get(key, version.seqno));
-        let found = self.damage.track_damage(found.map_err(|error| table_error(&self.tree, error)))?;
+        let tree = &version.tables.tree;
+        let found = self.speed.read(USUAL_LOOKUP, || tree.get(key, version.seqno));
+        let found = self.damage.track_damage(found.map_err(|error| table_error(tree, error)))?;
         version.count_read(found.as_ref().map_or(0, |value| value.len()))?;
         Ok(found)
     }
@@ -53,6 +55,7 @@ impl TreeReader {
         if let Err(error) = version.count_read(range.start.len()) {
             return Box::new(std::iter::once(Err(error)));
         }
+        self.scans.record(range.start);
         let stored = self.range_of_tables(version, range.clone(), is_reverse);
         version.buffers.iter().rev().fold(stored, |older, buffer| {
             let newer = buffer.clone().range(range.start.into()..range.end.into(), version.seqno, is_reverse);
@@ -71,17 +74,17 @@ impl TreeReader {
             _ => Bound::Included(range.start),
         };
         let damage = self.damage.clone();
-        let tree = self.tree.clone();
+        let tables = version.tables.clone();
         let limit = version.limit.clone();
         let mut timer_of_seek = Some(self.speed.clone());
-        let mut stored = self.tree.range::<&[u8], _>((start, Bound::Excluded(range.end)), version.seqno, None);
+        let mut stored = tables.tree.range::<&[u8], _>((start, Bound::Excluded(range.end)), version.seqno, None);
         Box::new(std::iter::from_fn(move || {
             let mut next = || if is_reverse { stored.next_back() } else { stored.next() };
             let record = match timer_of_seek.take() {
                 Some(speed) => speed.time(USUAL_SEEK, next),
                 None => next(),
             };
-            let record = damage.track_damage(record?.into_inner().map_err(|error| table_error(&tree, error)));
+            let record = damage.track_damage(record?.into_inner().map_err(|error| table_error(&tables.tree, error)));
             Some(match (&limit, &record) {
                 (Some(limit), Ok((key, value))) => limit.take(key.len() + value.len()).and(record),
                 _ => record,

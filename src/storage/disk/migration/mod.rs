@@ -3,8 +3,8 @@
 //! A new directory starts in the *base format*, which is the newest format of the previous release. An older directory is upgraded to
 //! the base format when it is opened. So the previous release can open every directory, and a node can roll back.
 //!
-//! A directory leaves the base format only when it stores a *form* (a kind of op or record) that a newer protocol has
-//! introduced. No node writes such a form until all members speak that protocol. Other code only says which protocol
+//! A directory leaves the base format only when it stores a compressed table, or a *form* (a kind of op or record) that a newer
+//! protocol has introduced. No node writes either until all members speak the protocol that came with it. Other code only says what
 //! its data needs, and never names a format.
 //!
 //! Raising the format rewrites only the identity file. [`elements`] and [`reap_index`] rewrite old records in the background.
@@ -15,6 +15,7 @@ pub(super) mod reap_index;
 use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
+use std::sync::atomic::Ordering::Relaxed;
 
 use causeway_protocol::format::FormatError;
 use causeway_protocol::format::identity::{self, StoredIdentity};
@@ -40,7 +41,11 @@ struct DirectoryFormat {
 
 /// The *base format*, which is the newest format of the previous release, and all later formats in order.
 const FORMATS: &[DirectoryFormat] =
-    &[DirectoryFormat { number: 12, protocol: MinProtocol::V8, first_release: "0.8.0" }];
+    &[DirectoryFormat { number: 12, protocol: MinProtocol::V8, first_release: "0.8.0" }, COMPRESSED];
+/// The oldest format that may hold compressed tables.
+const COMPRESSED: DirectoryFormat = DirectoryFormat { number: 13, protocol: MinProtocol::V8, first_release: "0.9.0" };
+/// A node that speaks this version of the protocol opens the format [`COMPRESSED`].
+const PROTOCOL_OF_COMPRESSED: u32 = 9;
 
 pub(super) const BASE_FORMAT: u32 = FORMATS[0].number;
 pub(super) const NEWEST_FORMAT: u32 = FORMATS[FORMATS.len() - 1].number;
@@ -70,6 +75,12 @@ impl DiskStorage {
         let identity = self.generations.directory.identity.lock();
         let peers = identity.peer_versions.clone();
         StoredVersions { held: held_protocol(FORMATS, identity.format), peers }
+    }
+
+    /// Sets the newest version of the protocol that all members speak.
+    pub fn set_common_protocol(&self, version: u32) {
+        let may_compress = self.generations.options.compresses_tables && version >= PROTOCOL_OF_COMPRESSED;
+        self.generations.directory.may_begin_compression.store(may_compress, Relaxed);
     }
 
     /// Replaces [`StoredVersions::peers`], durably.
@@ -137,6 +148,17 @@ impl LockedDirectory {
     /// `needed`. Call before an op or a sibling is written.
     pub(super) fn allow(&self, needed: MinProtocol) -> io::Result<()> {
         self.raise_format(format_for(FORMATS, needed))
+    }
+
+    /// Whether new tables are compressed. Once one is, all later ones are: the compactor takes the size of some tables as the space
+    /// that their compaction needs.
+    pub(super) fn compresses_tables(&self) -> bool {
+        self.may_begin_compression.load(Relaxed) || self.identity.lock().format >= COMPRESSED.number
+    }
+
+    /// Raises the directory's format, if necessary. Call before a compressed table is written.
+    pub(super) fn allow_compressed_tables(&self) -> io::Result<()> {
+        self.raise_format(&COMPRESSED)
     }
 
     /// Raises the directory to `format`. Does nothing if the directory already has this format or a newer one.

@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used)]
 
 mod bulk_deletes;
+mod compression;
 mod crash;
 mod damage;
 mod directory_builder;
@@ -39,6 +40,7 @@ use crate::conformance::{ALL, OWN, OnDisk, TestStore, flip_bit, identity, origin
 
 /// Each write is flushed at once, and each commit has its own log file.
 const IN_CHUNKS: DiskOptions = DiskOptions {
+    compresses_tables: true,
     cache_bytes: 1 << 20,
     page_bytes: 1 << 20,
     hot_bytes: 1 << 20,

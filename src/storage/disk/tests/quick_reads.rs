@@ -5,7 +5,9 @@ use std::ops::Bound::{Excluded, Included};
 
 use causeway_protocol::replica::{Input, MonoMs, Now, RequestId, Write};
 use causeway_protocol::types::CollectionType::{Hash, List, Set, SortedSet};
-use causeway_protocol::types::{ElementRef, End, Keyspace, KeyspaceError, Score, Span, Ttl, score_index_changes};
+use causeway_protocol::types::{
+    Element, ElementRef, End, Keyspace, KeyspaceError, Score, Span, Ttl, score_index_changes,
+};
 use fastrand::Rng;
 
 use super::node::{LIMITS, StoredNode, options};
@@ -90,6 +92,9 @@ fn write(keys: &mut Keyspace<'_>, kind: CollectionType, is_quick: bool, mut rand
                     .fill(KEY, kind, elements.into_iter().map(|(name, value)| (name.into(), value.into())))
                     .unwrap();
             }
+        }
+        (10.., List) if is_quick => {
+            return keys.push_all(KEY, end, elements.iter().map(|(_, value)| &value[..])).unwrap();
         }
         _ => {}
     }
@@ -229,4 +234,103 @@ fn cached_hash_shows_a_write_of_any_size() {
         let values = keys.all_elements(KEY, Hash).unwrap().map(|element| element.unwrap().value[0]);
         assert!(values.eq(vec![round; fields.into()]), "round {round}");
     }
+}
+
+fn all_of(snapshot: &dyn KeyStates, kind: CollectionType, now: Now) -> Result<Vec<Element>, KeyspaceError> {
+    Keyspace::new(snapshot, LIMITS, now.wall).all_elements(KEY, kind)?.collect()
+}
+
+/// Whether a read of the whole collection needs no table, once it has been read.
+fn is_packed(node: &StoredNode, kind: CollectionType) -> bool {
+    let snapshot = node.store.snapshot().unwrap();
+    let expected = all_of(&PlainRecords::of(&*snapshot), kind, node.now);
+    assert_eq!(all_of(snapshot.records(), kind, node.now), expected);
+    all_of(snapshot.limited(0).records(), kind, node.now) == expected
+}
+
+#[test]
+fn collection_is_packed_up_to_64_elements_and_4_kib() {
+    for (fields, value_bytes, is_expected) in [(64_u8, 1, true), (65, 1, false), (2, 2_040, true), (2, 2_041, false)] {
+        let node = &mut node_with_cache(0, 0);
+        node.transact(|keys| {
+            (0..fields).for_each(|field| _ = keys.put_element(KEY, Hash, &[field], &vec![field; value_bytes]).unwrap());
+        });
+        assert_eq!(is_packed(node, Hash), is_expected, "{fields} fields of {value_bytes} bytes");
+    }
+}
+
+/// The cache of elements is always full here, and the names and values are short.
+#[test]
+fn packed_collection_follows_the_writes_of_two_nodes() {
+    for (seed, kind) in [(1, Hash), (2, Set)] {
+        let random = &mut Rng::with_seed(seed);
+        let (mut node, mut other) = (node_with_cache(0, 0), node_with_cache(1, 0));
+        let mut packed = 0;
+        for _ in 0..200 {
+            let earlier = node.store.snapshot().unwrap();
+            let names = Vec::from_iter((0..random.u8(1..30)).map(|_| [random.u8(..40)]));
+            let value = if kind == Hash { vec![random.u8(..)] } else { Vec::new() };
+            match random.u8(..10) {
+                0 => node.finish_gc_passes(),
+                1 => other.push_to(&mut node),
+                2 => std::mem::swap(&mut node, &mut other),
+                3 | 4 => _ = node.transact(|keys| _ = keys.delete(KEY).unwrap()),
+                5 => _ = node.transact(|keys| _ = keys.remove_element(KEY, kind, &names[0]).unwrap()),
+                _ => {
+                    let elements = names.iter().map(|name| (&name[..], &value[..]));
+                    node.transact(|keys| _ = keys.put_elements(KEY, kind, elements).unwrap());
+                }
+            }
+            node.settle();
+            let mut snapshots = [earlier, node.store.snapshot().unwrap()];
+            random.shuffle(&mut snapshots);
+            for snapshot in snapshots {
+                let expected = all_of(&PlainRecords::of(&*snapshot), kind, node.now);
+                assert_eq!(all_of(snapshot.records(), kind, node.now), expected);
+            }
+            let has_elements = !node.store.siblings(KEY).unwrap().element_counts.is_empty();
+            packed += usize::from(has_elements && is_packed(&node, kind));
+        }
+        assert!(packed > 20, "only {packed} reads of a {kind:?} were packed");
+    }
+}
+
+#[test]
+fn new_collection_has_the_same_changes_whether_it_is_drafted_at_once_or_not() {
+    let records = PlainRecords::default();
+    for (count, distinct) in [(2, 2), (3, 3), (5, 3), (1_024, 1_024), (1_025, 1_025)] {
+        let pairs = Vec::from_iter((0..count).rev().map(|index: u16| [index % distinct, index].map(u16::to_be_bytes)));
+        let [mut at_once, mut one_by_one] = [(); 2].map(|()| Keyspace::new(&records, LIMITS, Default::default()));
+        let added = at_once.put_elements(KEY, Hash, pairs.iter().map(|[name, value]| (&name[..], &value[..])));
+        assert_eq!(added, Ok(distinct.into()));
+        pairs.iter().for_each(|[name, value]| _ = one_by_one.put_element(KEY, Hash, name, value).unwrap());
+        assert_eq!(at_once.into_changes(), one_by_one.into_changes(), "{count} fields");
+    }
+}
+
+#[test]
+fn values_have_the_same_positions_whether_they_are_pushed_at_once_or_not() {
+    let records = PlainRecords::default();
+    for (count, end) in [1_u16, 2, 1_025, 1_026, 1_027].into_iter().cartesian_product([End::First, End::Last]) {
+        let values = Vec::from_iter((0..count).map(u16::to_be_bytes));
+        let [mut at_once, mut one_by_one] = [(); 2].map(|()| Keyspace::new(&records, LIMITS, Default::default()));
+        at_once.push_all(KEY, end, values.iter().map(|value| &value[..])).unwrap();
+        values.iter().for_each(|value| one_by_one.push(KEY, end, value).unwrap());
+        assert_eq!(at_once.into_changes(), one_by_one.into_changes(), "{count} values");
+    }
+}
+
+#[test]
+fn many_scans_in_several_runs_cause_a_full_compaction() {
+    let node = &mut node_with_cache(0, 0);
+    for names in [[b"a", b"z"], [b"b", b"y"]] {
+        node.transact(|keys| names.iter().for_each(|name| _ = keys.put_element(KEY, Hash, *name, b"v").unwrap()));
+        node.store.free_write_buffers().unwrap();
+    }
+    let depth = || keys(&node.store).engine().compactor.level_0_depth();
+    assert_eq!(depth(), 2);
+    until("the runs stay apart", || {
+        assert_eq!(node.store.elements(KEY, &NameRange::of(Hash)).count(), 4);
+        depth() == 0
+    });
 }

@@ -62,7 +62,8 @@ impl Disk {
         self.writes += 1;
         let number = self.writes;
         let [one, other] = keys(number);
-        let value = value(number, bytes);
+        let prefix = format!("{number}:");
+        let value = format!("{prefix}{}", incompressible(number, bytes.saturating_sub(prefix.len())));
         let answer = send(api.patch("", &json!({ one: value, other: value }))).await.unwrap();
         if answer.status == 200 {
             self.acknowledged.push(number);
@@ -136,14 +137,15 @@ fn keys(number: u64) -> [String; 2] {
     [format!("one-{number}"), format!("other-{number}")]
 }
 
-/// The number, followed by text that is hard to compress.
-fn value(number: u64, bytes: usize) -> String {
-    let mut random = Random::new(number);
-    let mut text = format!("{number}:").into_bytes();
+/// Returns text of this length that is hard to compress.
+pub fn incompressible(seed: u64, bytes: usize) -> String {
+    let mut random = Random::new(seed);
+    let mut text = Vec::new();
     while text.len() < bytes {
         let random = random.number();
         text.extend((0..64).step_by(4).map(|shift| b"0123456789abcdef"[(random >> shift) as usize & 15]));
     }
+    text.truncate(bytes);
     String::from_utf8(text).unwrap()
 }
 

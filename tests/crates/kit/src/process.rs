@@ -121,6 +121,11 @@ impl Launch {
         self
     }
 
+    pub fn without(mut self, name: &str) -> Self {
+        self.environment.retain(|(other, _)| other != name);
+        self
+    }
+
     pub fn with_path(self, name: &str, path: &Path) -> Self {
         self.with(name, path.to_str().unwrap())
     }

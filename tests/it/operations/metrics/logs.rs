@@ -133,9 +133,9 @@ async fn incompatible_peer_is_refused_and_logged_once() {
         let newer_frame = frame::seal(9, |bytes| bytes.extend_from_slice(b"who knows"));
         assert_eq!(refused(newer_frame).await, "push has version 9, the newest known here is 1");
         let mut push = push(1);
-        push.sender.protocol = Protocol { oldest: 9, newest: 10 };
+        push.sender.protocol = Protocol { oldest: 10, newest: 11 };
         let why = refused(message::encode_push(&push, &[] as &[Vec<u8>])).await;
-        assert!(why.starts_with("node 1 speaks versions 9 to 10 of the protocol, this node version 8"), "{why}");
+        assert!(why.starts_with("node 1 speaks versions 10 to 11 of the protocol, this node versions 8 to 9"), "{why}");
     }
     until_logged(&node, "refusing a message from a peer of another version: push has version 9").await;
     until_logged(&node, "refusing a message from a peer of another version: node 1 speaks").await;

@@ -9,7 +9,7 @@ use causeway_testkit::redis::{BusyClient, Client, expect_everywhere};
 use causeway_testkit::{Random, until, until_equal, until_reaping_ran};
 use serde_json::json;
 
-use super::{NODES, old_cluster, previous, switch};
+use super::{NODES, old_cluster, previous, reversibly, switch};
 
 /// The clients of a history use database 0.
 const ORDERED: (&str, &str) = ("CAUSEWAY_REDIS_ORDERED", "0");
@@ -35,7 +35,7 @@ async fn upgrade_under_load(settings: &[(&str, &str)]) {
         });
         histories.until_more(10, &ports).await;
         assert!(cluster.nodes.remove(node).terminate().await.success());
-        cluster.launches[node] = cluster.launches[node].clone().of(programs[step / NODES].as_deref());
+        cluster.launches[node] = reversibly(&cluster.launches[node], programs[step / NODES].as_deref());
         cluster.put_back(node).await;
         histories.until_more(10, &ports).await;
         cluster.api(node).until_status(|status| status["caches"]["evicted_keys"].as_u64() > Some(0)).await;

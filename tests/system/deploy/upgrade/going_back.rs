@@ -2,11 +2,13 @@
 
 use causeway_testkit::redis::copy::add_entries;
 use causeway_testkit::redis::ordered::until_primary_among;
-use causeway_testkit::redis::{Client, LAYOUT, assert_same_contents, cluster, contents_of, expect_everywhere, fill};
-use causeway_testkit::{Api, Cluster};
+use causeway_testkit::redis::{
+    Client, LAYOUT, assert_same_contents, cluster_with, contents_of, expect_everywhere, fill, with_all,
+};
+use causeway_testkit::{Api, Cluster, tree, until};
 use serde_json::json;
 
-use super::{NODES, previous};
+use super::{NODES, previous, reversibly};
 
 /// A local database, a cache and an ordered database.
 const DATABASES: [usize; 3] = [0, 1, 2];
@@ -52,7 +54,7 @@ async fn fingerprint(api: &Api) -> String {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs the binary of a release"]
 async fn previous_release_shows_all_types_in_all_kinds_of_database() {
-    let (mut cluster, ports) = cluster(&LAYOUT).await;
+    let (mut cluster, ports) = cluster_with(|_, launch| reversibly(&with_all(launch, &LAYOUT), None)).await;
     until_primary_among(&cluster, &[0, 1, 2]).await;
     write_all_types(ports[0], "a:");
     write_all_types(ports[1], "b:");
@@ -64,7 +66,7 @@ async fn previous_release_shows_all_types_in_all_kinds_of_database() {
         let contents = DATABASES.map(|database| contents_of(port, database));
         assert_eq!(contents.each_ref().map(|keys| keys.len() - 2 * KEYS_PER_PREFIX), [2, 0, 0]);
         let written = fingerprint(cluster.api(node)).await;
-        cluster.launches[node] = cluster.launches[node].clone().of(Some(&previous()));
+        cluster.launches[node] = reversibly(&cluster.launches[node], Some(&previous()));
         // After a kill, the release replays this version's log. After a stop, it reads this version's tables.
         if node == 0 {
             cluster.restart(node).await;
@@ -83,4 +85,38 @@ async fn previous_release_shows_all_types_in_all_kinds_of_database() {
     until_primary_among(&cluster, &[0, 1, 2]).await;
     assert_eq!(Client::connect(ports[0]).call("SELECT 2; INCR a:counter"), 8);
     expect_everywhere(&cluster, ports, "SELECT 2; GET a:counter", json!(["+OK", "8"])).await;
+}
+
+/// Makes a node flush its write buffer, by filling it.
+async fn write_table(cluster: &Cluster, port: u16) {
+    let tables = cluster.launches[0].data_dir(0).join("store/keys/tables");
+    let before = tree(&tables);
+    let has_table = async || {
+        fill(&mut Client::connect(port), "MSET", &format!("filler# {}", "v".repeat(10_000)), 200);
+        tree(&tables).iter().any(|table| !before.contains(table)).then_some(())
+    };
+    until(has_table, async || "the node writes no table".into()).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs the binary of a release"]
+async fn node_compresses_only_after_the_last_member_is_upgraded() {
+    const RAISED: &str = "releases before 0.9.0 can't open it";
+    let previous = previous();
+    let (mut cluster, ports) = cluster_with(|id, launch| launch.of((id == 2).then_some(&previous))).await;
+    for _ in 0..3 {
+        write_table(&cluster, ports[0]).await;
+    }
+    assert_eq!(cluster.nodes[0].times_logged(RAISED), 0);
+
+    cluster.launches[2] = cluster.launches[2].clone().of(None);
+    cluster.restart(2).await;
+    let is_raised = async || {
+        write_table(&cluster, ports[0]).await;
+        (cluster.nodes[0].times_logged(RAISED) > 0).then_some(())
+    };
+    until(is_raised, async || cluster.nodes[0].log()).await;
+    assert!(cluster.nodes.remove(0).terminate().await.success());
+    let refusal = cluster.launches[0].clone().of(Some(&previous)).failed_start().await;
+    assert!(refusal.contains("format 13"), "{refusal}");
 }

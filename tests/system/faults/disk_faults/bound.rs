@@ -5,7 +5,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use causeway_testkit::redis::{Client, RedisNode, SHORT_LOG_BYTES, cluster, cluster_with};
-use causeway_testkit::{Api, Clocks, back_up, until_done, until_within};
+use causeway_testkit::{Api, Clocks, back_up, incompressible, until_done, until_within};
 
 const MIB: u64 = 1 << 20;
 /// What a value counts besides its size, with a key of 8 bytes.
@@ -17,9 +17,9 @@ const MAX_LOG_BYTES: u64 = 256 * MIB;
 const STALL_TIMEOUT: Duration = Duration::from_secs(300);
 
 fn write(client: &mut Client, keys: u64, value_bytes: u64) {
-    let value = "v".repeat(value_bytes as usize);
+    let pair = |key: &u64| format!(" {} {}", name(*key), incompressible(*key, value_bytes as usize));
     for batch in Vec::from_iter(0..keys).chunks((MIB / value_bytes) as usize) {
-        client.call(&format!("MSET{}", String::from_iter(batch.iter().map(|key| format!(" {} {value}", name(*key))))));
+        client.call(&format!("MSET{}", String::from_iter(batch.iter().map(pair))));
     }
 }
 

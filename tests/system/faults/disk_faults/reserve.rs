@@ -9,7 +9,8 @@ use causeway_testkit::redis::{
     Client, SESSIONS, SHORT_LOG_BYTES, cluster_with, encode, is_error, until_sessions_are_protected, with_all,
 };
 use causeway_testkit::{
-    Clocks, Cluster, Launch, Link, send, send_ok, until, until_cluster_time, until_reaping_ran, until_within,
+    Clocks, Cluster, Launch, Link, incompressible, send, send_ok, until, until_cluster_time, until_reaping_ran,
+    until_within,
 };
 use reqwest::Method;
 use serde_json::json;
@@ -67,8 +68,9 @@ impl SmallCluster {
 
     /// Writes a batch of new keys with these options of `SET`. Returns `false` if the disk has no free space.
     fn write(&mut self, client: &mut Client, options: &str) -> bool {
-        let (first, value) = (self.batches * BATCH, "v".repeat(VALUE_BYTES as usize));
-        let sets: String = (first..first + BATCH).map(|key| format!("SET {key:07} {value}{options}; ")).collect();
+        let first = self.batches * BATCH;
+        let set = |key| format!("SET {key:07} {}{options}; ", incompressible(key, VALUE_BYTES as usize));
+        let sets: String = (first..first + BATCH).map(set).collect();
         let reply = client.pipeline(&format!("MULTI; {sets}EXEC")).pop().unwrap();
         assert!(!is_error(&reply) || reply.to_string().contains("too little room on the disk"), "{reply}");
         self.batches += u64::from(!is_error(&reply));

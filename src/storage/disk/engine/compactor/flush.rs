@@ -16,7 +16,7 @@ impl CompactorShared {
             let bytes = buffer.memory_bytes();
             let is_written = self.attempt("write a table", move || {
                 // Syncs the log first, so that after a power cut no table has an op that the log lacks.
-                self.directory.sync_log()?;
+                self.opener.directory.sync_log()?;
                 let _flushing = self.flushing.lock();
                 self.write_unless_full(|| self.write_tables(&buffer))
             });
@@ -34,7 +34,7 @@ impl CompactorShared {
         state.sealed.pop_front();
         state.flushed_position = position.unwrap_or(state.flushed_position);
         state.may_compact = true;
-        if self.tree.l0_run_count() >= MAX_L0_DEPTH_WITHOUT_COMPACTION {
+        if self.tree().l0_run_count() >= MAX_L0_DEPTH_WITHOUT_COMPACTION {
             let cause = if state.is_stuck { "a table is damaged" } else { "the disk is too full" };
             state.failure = Some(format!("{cause}, and too many tables wait for compaction"));
         }
@@ -64,13 +64,15 @@ impl CompactorShared {
     /// in the buffer, such as later ids from a growing sequence. Each lookup of such a key would have to check that table's Bloom
     /// filter.
     fn write_tables(&self, buffer: &WriteBuffer) -> lsm_tree::Result<()> {
+        let tree = self.tree();
+        self.raise_format_for(&tree)?;
         let mut records = buffer.for_table().peekable();
         let mut tables = Vec::new();
         for section in Section::ALL {
             let inside = records.peeking_take_while(|it| Section::of(&it.key.user_key) == section);
             // lsm-tree writes and syncs while it consumes the iterator. So the whole call is registered as one wait for the disk, and
             // the iterator restarts the stall timer as it makes progress.
-            let mut wait = self.directory.waits.begin();
+            let mut wait = self.opener.directory.waits.begin();
             let mut bytes = 0;
             let inside = inside.inspect(|record| {
                 bytes += record.key.user_key.len() + record.value.len();
@@ -79,10 +81,10 @@ impl CompactorShared {
                     wait.renew();
                 }
             });
-            tables.extend(self.tree.flush_to_tables(inside.map(Ok))?.into_iter().flat_map(|(tables, _)| tables));
+            tables.extend(tree.flush_to_tables(inside.map(Ok))?.into_iter().flat_map(|(tables, _)| tables));
         }
         let _level_0 = self.level_0.lock();
-        let _wait = self.directory.waits.begin();
-        self.tree.register_tables(&tables, None, None, &[], self.versions.oldest_needed())
+        let _wait = self.opener.directory.waits.begin();
+        tree.register_tables(&tables, None, None, &[], self.versions.oldest_needed())
     }
 }

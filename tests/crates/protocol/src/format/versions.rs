@@ -59,13 +59,13 @@ fn only_the_release_before_and_later_ones_have_a_common_version() {
 fn version_mismatch_names_both_ranges_and_the_ways_to_upgrade() {
     let error = message::decode_push(&push_speaking(6, 7)).unwrap_err();
     assert!(error.is_of_another_version() && FormatError::is_text_of_protocol_error(&error.to_string()));
-    let expected = "node 0 speaks versions 6 to 7 of the protocol, this node version 8. \
+    let expected = "node 0 speaks versions 6 to 7 of the protocol, this node versions 8 to 9. \
         Nothing is lost: upgrade through each release, or upgrade all nodes at once";
     assert_eq!(error.to_string(), expected);
     let mut later = answer();
-    later.receiver.protocol = Protocol { oldest: 9, newest: 9 };
+    later.receiver.protocol = Protocol { oldest: 10, newest: 10 };
     let error = message::decode_answer(&message::encode_answer(&later)).unwrap_err();
-    assert!(error.to_string().starts_with("node 1 speaks version 9 of the protocol"), "{error}");
+    assert!(error.to_string().starts_with("node 1 speaks version 10 of the protocol"), "{error}");
 }
 
 #[test]
