@@ -37,7 +37,7 @@ pub(crate) struct Options {
     /// The server to measure.
     #[arg(long, default_value_os_t = build_directory().join("causeway"))]
     pub(crate) binary: PathBuf,
-    /// Another build of the server, measured in turn with it. `failover`, `keys`, `shards`, `rejoin`, `restarts`, `archive` and `commands` ignore it.
+    /// Another build of the server, measured in turn with it. `failover`, `keys`, `shards`, `rejoin`, `restarts`, `archive`, `python` and `commands` ignore it.
     #[arg(long)]
     pub(crate) baseline: Option<PathBuf>,
     /// The directory for the data; must be on a disk.

@@ -8,6 +8,7 @@
 mod answers;
 mod bare;
 mod bench;
+mod compared;
 mod load;
 mod report;
 mod scenarios;

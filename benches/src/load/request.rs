@@ -38,6 +38,11 @@ impl Request {
         Self::new(Protocol::Http, format!("GET {path} HTTP/1.1\r\nHost: bench\r\n\r\n"), keys)
     }
 
+    pub(crate) fn http_json(method_and_path: &str, body: &str, keys: Keys) -> Self {
+        let headers = format!("Host: bench\r\nContent-Type: application/json\r\nContent-Length: {}\r\n", body.len());
+        Self::new(Protocol::Http, format!("{method_and_path} HTTP/1.1\r\n{headers}\r\n{body}"), keys)
+    }
+
     pub(crate) fn expecting(self, status: u16, body_bytes: usize) -> Self {
         Self { expected_status: status, expected_body_bytes: Some(body_bytes), ..self }
     }
@@ -99,9 +104,7 @@ impl Shape {
     /// Prepares one write of so many keys.
     pub(crate) fn http_write(self, keys: usize, choice: Keys) -> Request {
         let entries = vec![format!(r#""{}":"{}""#, self.key(), self.value()); keys].join(",");
-        let body = format!(r#"{{"values":{{{entries}}}}}"#);
-        let headers = format!("Host: bench\r\nContent-Type: application/json\r\nContent-Length: {}\r\n", body.len());
-        Request::new(Protocol::Http, format!("PATCH /set HTTP/1.1\r\n{headers}\r\n{body}"), choice)
+        Request::http_json("PATCH /set", &format!(r#"{{"values":{{{entries}}}}}"#), choice)
     }
 
     /// Prepares a `GET` of a random key, which must exist.

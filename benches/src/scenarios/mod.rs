@@ -11,13 +11,18 @@ mod forwarding;
 mod instructions;
 mod keys;
 mod links;
+mod objects;
 mod ordered;
+mod python;
 mod reads;
 mod redis;
 mod rejoin;
 mod replicas;
 mod restarts;
 mod shards;
+mod small_changes;
+mod traces;
+mod watches;
 mod writes;
 
 use clap::ValueEnum;
@@ -35,6 +40,16 @@ pub(crate) enum Scenario {
     Redis,
     /// The CPU time of everyday uses of collections, beside Valkey and Kvrocks
     Collections,
+    /// Many small hashes and JSON strings: loading, the size of the tables, and reads, beside Valkey and Kvrocks
+    Objects,
+    /// SETBIT, APPEND, PFADD and PUBLISH, beside Valkey and Kvrocks
+    SmallChanges,
+    /// Three nodes with a trace collector, beside three without one
+    Traces,
+    /// Writes beside idle watches, and the end of these watches, beside Valkey's subscribers
+    Watches,
+    /// The CPU time of the Python client, beside http.client
+    Python,
     /// The instructions of one GET, SET and HSET, beside Valkey
     Instructions,
     /// SET in a cache database, beside Valkey without a log
@@ -79,10 +94,22 @@ impl Scenario {
     /// Returns the programs that must be in `PATH`.
     pub(crate) fn tools(self) -> &'static [&'static str] {
         match self {
-            Self::Reads | Self::Distance | Self::Links | Self::Keys | Self::Shards | Self::Restarts | Self::Archive => {
-                &[]
-            }
-            Self::Collections | Self::Writes | Self::Replicas | Self::Forwarding => &[VALKEY],
+            Self::Reads
+            | Self::Distance
+            | Self::Links
+            | Self::Keys
+            | Self::Shards
+            | Self::Restarts
+            | Self::Archive
+            | Self::Traces => &[],
+            Self::Collections
+            | Self::Objects
+            | Self::SmallChanges
+            | Self::Watches
+            | Self::Writes
+            | Self::Replicas
+            | Self::Forwarding => &[VALKEY],
+            Self::Python => &[python::PYTHON],
             Self::Redis => &[VALKEY, GENERATOR],
             Self::Instructions => &[VALKEY, GENERATOR, "valgrind", "callgrind_control"],
             Self::Caches => &[VALKEY, GENERATOR, "strace"],
@@ -99,6 +126,11 @@ impl Scenario {
             Self::Ordered => ordered::run(bench),
             Self::Redis => redis::run(bench),
             Self::Collections => collections::run(bench),
+            Self::Objects => objects::run(bench),
+            Self::SmallChanges => small_changes::run(bench),
+            Self::Traces => traces::run(bench),
+            Self::Watches => watches::run(bench),
+            Self::Python => python::run(bench),
             Self::Instructions => instructions::run(bench),
             Self::Caches => redis::run_caches(bench),
             Self::CloudDisk => cloud_disk::run(bench),

@@ -2,26 +2,33 @@
 
 mod data;
 mod series;
-mod servers;
 mod uses;
+
+use std::time::Duration;
 
 use causeway_testkit::redis::Client;
 
 pub(crate) use self::data::Dataset;
 use self::data::DatasetOrigin;
 use self::series::UseSeries;
-use self::servers::ComparedSystem;
 use self::uses::{CollectionUse, JOB_SCRIPT, UseKind};
 use crate::bench::Bench;
+use crate::compared::ComparedSystem;
 use crate::load::Target;
 use crate::report::Row;
+use crate::servers::RespCluster;
 
 pub(super) fn run(bench: &Bench) {
     let uses = Vec::from_iter(CollectionUse::all().filter(|case| bench.wants(case.name)));
     if uses.is_empty() {
         return;
     }
-    let mut systems = ComparedSystem::start_all(bench);
+    let mut systems = match bench.options.dataset.history {
+        DatasetOrigin::ThreeNodes => {
+            ComparedSystem::start_with(bench, |build| RespCluster::start(&build, Duration::ZERO, &[]))
+        }
+        DatasetOrigin::Restarted | DatasetOrigin::Fresh => ComparedSystem::start_all(bench),
+    };
     for system in &mut systems {
         load(bench, &system.target(), &uses);
         if bench.options.dataset.history != DatasetOrigin::Fresh {

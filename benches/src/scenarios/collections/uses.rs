@@ -46,7 +46,7 @@ pub(super) struct CollectionUse {
     pub(super) template: &'static str,
 }
 
-const USES: [(&str, UseKind, AnswerCheck, &str); 23] = [
+const USES: [(&str, UseKind, AnswerCheck, &str); 24] = [
     ("HGETALL of 100", Read, Unordered, "HGETALL profile:{copy}"),
     ("HGETALL of 5000", Read, Unordered, "HGETALL catalog:{copy}"),
     ("HMGET of 100 among 5000", Read, Same, "HMGET catalog:{copy} {100 of 5000}"),
@@ -63,6 +63,7 @@ const USES: [(&str, UseKind, AnswerCheck, &str); 23] = [
     ("SPOP of 50000", Pop, Length, "SPOP pool:0"),
     ("HSET of 100 new fields", SmallWrite, Same, "HSET new:{n} {100 fields}"),
     ("HSET of 100 existing fields", SmallWrite, Same, "HSET settings:{key} {100 fields}"),
+    ("RPUSH of 100 values", SmallWrite, Same, "RPUSH batch:{n} {100 of 5000}"),
     ("LPUSH with LTRIM", SmallWrite, Same, "LPUSH feed:{key} {value}; LTRIM feed:{key} 0 {99}"),
     ("a sliding-window limiter", SmallWrite, Same, LIMITER),
     ("a job's script of ten calls", SmallWrite, Same, JOB),
