@@ -52,6 +52,8 @@ x-environment: &environment
   CAUSEWAY_TRACE_KEYS: ${CAUSEWAY_TRACE_KEYS:-http://jaeger:4317}
   OTEL_EXPORTER_OTLP_ENDPOINT: ${CAUSEWAY_OTLP_ENDPOINT:-http://jaeger:4317}
   # The nodes get each of these that is set in your shell or in .env. See docs/operating/configuration.md.
+  OTEL_TRACES_SAMPLER:
+  OTEL_TRACES_SAMPLER_ARG:
   CAUSEWAY_REMOVED:
   CAUSEWAY_REDIS_CACHE:
   CAUSEWAY_REDIS_CACHE_MAX_BYTES:
@@ -81,6 +83,7 @@ x-environment: &environment
   CAUSEWAY_MIN_FREE_BYTES:
   CAUSEWAY_LOG_MAX_BYTES:
   CAUSEWAY_CACHE_BYTES:
+  CAUSEWAY_TABLE_COMPRESSION:
   CAUSEWAY_SLOW_READS:
   CAUSEWAY_MAX_ENTRIES:
   CAUSEWAY_MAX_SIBLINGS:

@@ -3,9 +3,9 @@
 //! Each stream has a task that produces its events, one *piece* at a time. A piece consists of one or more whole events. At most
 //! one piece is queued, in addition to the connection's buffer.
 //!
-//! A stream ends if its client closes the connection or reads nothing for too long, if the node stops, or if the client's token was revoked. The last
-//! event, `closed` or `reset`, gives the reason. A stream that ends without such an event was aborted by an error. This module
-//! does not know what the events are about.
+//! A stream ends if its client closes the connection or reads nothing for too long, if the node stops, or if the client's token was
+//! revoked. The last event, `closed` or `reset`, gives the reason. A stream that ends without such an event was aborted by an error.
+//! This module does not know what the events are about.
 
 use std::convert::Infallible;
 use std::fmt::{self, Display};

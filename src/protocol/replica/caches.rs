@@ -1,8 +1,9 @@
 //! The replica's part of cache databases: which ops need no sync, and which ops are on the disk.
 //!
-//! A commit whose ops only write to caches, or publish at a node without peers, skips its sync. These ops are applied, shown and pushed like any others, but a power
-//! failure can lose them. The node then looks like one that was restored from an older copy, and incarnations make that safe. The
-//! next commit with another op syncs all that came before it. So the ops that are on the disk are always a prefix of the log:
+//! A commit whose ops only write to caches, or publish at a node without peers, skips its sync. These ops are applied, shown and
+//! pushed like any others, but a power failure can lose them. The node then looks like one that was restored from an older copy, and
+//! incarnations make that safe. The next commit with another op syncs all that came before it. So the ops that are on the disk are
+//! always a prefix of the log:
 //!
 //! ```text
 //! log:   1 SET session   2 SET cache   3 SET session   4 SET cache   5 SET cache   6 (staged)

@@ -3,8 +3,8 @@
 //! Promises: if one thread fails, both end and all later commits fail. Writers wait when the threads lag far behind, so memory and
 //! the number of tables that a read searches stay bounded. A damaged table stops compaction, and a compaction waits if the disk has
 //! too little free space for it. In both cases, commits continue until there are too many tables. If many records are tombstones,
-//! which listings have to skip, or if scans [seek in many runs](super::seeks), a full compaction runs. [`table_gc`] runs when there is no other work. Full compactions and
-//! `table_gc` wait for the end of a [mass deletion](super::mass_deletion).
+//! which listings have to skip, or if scans [seek in many runs](super::seeks), a full compaction runs. [`table_gc`] runs when there
+//! is no other work. Full compactions and `table_gc` wait for the end of a [mass deletion](super::mass_deletion).
 //!
 //! *Maintenance* is work that only frees space, and that no commit needs. It stops long before writers would have to wait.
 //!
