@@ -102,8 +102,7 @@ pub(super) fn serve(
     let mut limits = request_limits(inspector.clone(), api.metrics.shared().clone());
     measure_usage(config, inspector, &api, redis.clone());
     let redis = redis.map(|metrics| redis_options(config, &api, redis_bodies, redis_answers, metrics));
-    let all_wanted = config.max_connections * (1 + usize::from(listeners.peers.is_some()))
-        + config.redis_max_connections * (usize::from(redis.is_some()) + usize::from(listeners.sentinel.is_some()));
+    let all_wanted = wanted_connections(config, &listeners);
     let http_connections = max_connections(config.max_connections, all_wanted);
     api.limits.watchers = api.limits.watchers.max(http_connections / 2);
     let mut clients = causeway_http::router(node.clone(), inspector.clone(), api).merge(console::router());
@@ -196,6 +195,13 @@ fn port_budgets(config: &Config, node: &NodeHandle, api: &HttpOptions) -> [[Arc<
 
 /// Open files reserved for the data, for connections to peers, and for connections that are being rejected.
 const OTHER_FILES: u64 = 512;
+
+/// Returns the sum of the configured connections of all listeners.
+fn wanted_connections(config: &Config, listeners: &Listeners) -> usize {
+    let http_ports = 1 + usize::from(listeners.peers.is_some());
+    let redis_ports = usize::from(listeners.redis.is_some()) + usize::from(listeners.sentinel.is_some());
+    config.max_connections * http_ports + config.redis_max_connections * redis_ports
+}
 
 /// Returns how many connections a listener may have: the configured number, or its share if this process may not open
 /// enough files for all listeners.

@@ -15,6 +15,7 @@
 
 mod compression;
 mod flush;
+mod strategy;
 
 use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -24,13 +25,13 @@ use std::time::{Duration, Instant};
 use std::{fmt, io};
 
 use causeway_util::background::PanicGuard;
-use lsm_tree::compaction::{Choice, CompactionStrategy, Leveled};
 use lsm_tree::{AbstractTree, AnyTree, Table};
 use parking_lot::{Condvar, Mutex};
 use rustix::io::Errno;
 
+use self::strategy::{L0_TABLES, leveled, space_for, table_bytes};
 use super::mass_deletion::{MassDeletion, TreeSize};
-use super::opener::{self, TreeOpener};
+use super::opener::TreeOpener;
 use super::read_versions::ReadVersions;
 use super::replaced_tables::ReplacedTables;
 use super::seeks::ElementScans;
@@ -46,9 +47,6 @@ use crate::disk::directory;
 /// Writers wait when this many sealed write buffers are not flushed yet.
 const MAX_SEALED_BUFFERS: usize = 4;
 
-/// Level 0 is compacted when it has this many tables; each flush adds two or three. Level 1 can hold the same number of tables, and
-/// that compaction may rewrite all of them.
-const L0_TABLES: u8 = 16;
 /// Writers wait when level 0 reaches this *depth*, which is its number of sorted runs. A read may search one table of each run, and
 /// one table of each other level.
 const MAX_L0_DEPTH: usize = 20;
@@ -72,8 +70,6 @@ const RECORDS_PER_TOMBSTONE: u64 = 16;
 /// The disk space that a leveled compaction must leave free for flushes and commits. A small compaction needs a margin
 /// of only half its own size.
 const MARGIN_BYTES: u64 = 128 << 20;
-/// With less free disk space than this, the compactor shrinks the first two levels, so that each compaction rewrites less data.
-const AMPLE_BYTES: u64 = 2 << 30;
 /// With less free disk space than this, the compactor pauses after each compaction, so that readers can release the replaced tables.
 const TIGHT_BYTES: u64 = 1 << 30;
 
@@ -267,8 +263,8 @@ impl Compactor {
     /// Waits until no leveled compaction is due, or none can run. A compaction can take much memory: it holds one block of each
     /// sorted run, and a block can contain a long value.
     pub(crate) fn wait_for_compactions(&self) -> Result<(), StorageError> {
-        let is_due = || self.shared.space_for(&leveled(&self.shared.tree(), self.shared.free_bytes())).is_some();
-        self.wait_until(|_, state| !state.limits_depth() || !is_due())
+        let is_due = |tree: &AnyTree| space_for(tree, &leveled(tree, self.shared.free_bytes())).is_some();
+        self.wait_until(|tree, state| !state.limits_depth() || !is_due(tree))
     }
 
     pub(super) fn wait_for_capacity(&self, max_sealed_bytes: u64) -> Result<(), StorageError> {
@@ -419,7 +415,7 @@ impl CompactorShared {
         }
         let free = self.free_bytes();
         let leveled = leveled(tree, free);
-        let needed = self.space_for(&leveled);
+        let needed = space_for(tree, &leveled);
         let is_awaited = needed.is_some_and(|bytes| bytes + MARGIN_BYTES.min(bytes / 2) >= free);
         if !std::mem::replace(&mut self.state.lock().awaits_space, is_awaited) && is_awaited {
             tracing::warn!(needed, free, "a compaction waits for disk space: reads get slower meanwhile");
@@ -463,19 +459,6 @@ impl CompactorShared {
         drop(mass_deletion);
         let state = self.state.lock();
         is_awaited && !state.is_low_on_space && !state.awaits_space
-    }
-
-    /// Returns an upper bound for the bytes that the next leveled compaction writes. Returns `None` if no compaction is due.
-    fn space_for(&self, leveled: &Leveled) -> Option<u64> {
-        let version = self.tree().current_version();
-        match leveled.choose(&version, self.tree().tree_config(), &Default::default()) {
-            Choice::DoNothing => None,
-            Choice::Move(_) | Choice::Drop(_) => Some(0),
-            Choice::Merge(input) => {
-                let merged = version.iter_tables().filter(|table| input.table_ids.contains(&table.id()));
-                Some(merged.map(|table| table.metadata.file_size).sum())
-            }
-        }
     }
 
     fn capacity(&self) -> DiskCapacity {
@@ -528,23 +511,5 @@ impl CompactorShared {
         self.state.lock().failure = Some(format!("it failed to {what}: {problem}"));
         self.changed.notify_all();
         None
-    }
-}
-
-/// Returns the size of the tables that a compaction writes. Compressed tables are smaller, so that a compaction rewrites about as many
-/// records, in about the same time and memory.
-fn table_bytes(tree: &AnyTree) -> u64 {
-    if opener::compresses(tree) { 16 << 20 } else { 32 << 20 }
-}
-
-/// Returns the compaction strategy for a disk with `free` bytes available. A compaction of level 0 may rewrite 1 GiB,
-/// which is more than the default disk reserve. So on a nearly full disk, the first two levels get half their usual
-/// size, and the other levels keep their size.
-fn leveled(tree: &AnyTree, free: u64) -> Leveled {
-    let leveled = Leveled::default().with_table_target_size(table_bytes(tree));
-    if free >= AMPLE_BYTES {
-        leveled.with_l0_threshold(L0_TABLES)
-    } else {
-        leveled.with_l0_threshold(L0_TABLES / 2).with_level_ratio_policy(vec![20.0, 10.0])
     }
 }

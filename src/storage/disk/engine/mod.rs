@@ -12,7 +12,7 @@
 //! | `current_version`, `Table`, `TableId`, `KeyRange` | the tables of each level, with their sizes and ranges ([`table_runs`]) |
 //! | `get_version_history_lock` | deleting replaced tables early ([`replaced_tables`]) |
 //! | `next_table_id`; failed work leaves the tree unchanged | repeating work after a full disk ([`unfinished_tables`]) |
-//! | a second handle of an open directory reads the same tables | changing the compression ([`opener`]) |
+//! | `CompressionType`; a second handle of an open directory reads the same tables | changing the compression ([`opener`]) |
 //! | `Choice` | the disk space that the next compaction needs |
 //! | `table::filter` | looking a key up in one table |
 //! | `table::block`, `Block`, `IndexBlock` | sampling the records of a table ([`survey`]) |
@@ -315,6 +315,11 @@ impl Engine {
     #[cfg(test)]
     pub(super) fn compresses(&self) -> bool {
         opener::compresses(&self.versions.tree())
+    }
+
+    #[cfg(test)]
+    pub(super) fn runs_with_elements(&self) -> usize {
+        table_runs::TableRuns::of(&self.versions.tree()).with_elements()
     }
 
     #[cfg(test)]

@@ -4,8 +4,8 @@ use std::io;
 
 use lsm_tree::{AbstractTree, AnyTree};
 
-use super::{CompactorShared, ReplacedTables, TableGc, opener};
-use crate::disk::engine::tables;
+use super::{CompactorShared, ReplacedTables, TableGc};
+use crate::disk::engine::{opener, tables};
 
 impl CompactorShared {
     /// Opens the tree again if its compression is not the wanted one. Call only between compactions. Returns `false` if that failed,
