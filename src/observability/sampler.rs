@@ -87,7 +87,7 @@ mod tests {
         assert_eq!([0, 9, 10, 1_010].map(|ms| sampled_of_1000(&sampler, false, at(ms))), [100, 0, 1, 100]);
         assert_eq!([1_010, 1_510].map(|ms| sampled_of_1000(&sampler, true, at(ms))), [100, 50]);
         assert_eq!(
-            [2_010, 2_020].map(|ms| sampled_of_1000(&sampler, false, at(ms))),
+            [2_510, 2_520].map(|ms| sampled_of_1000(&sampler, false, at(ms))),
             [0, 1],
             "the reserve fills first"
         );

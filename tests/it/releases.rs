@@ -136,7 +136,8 @@ async fn check_restored(release: Release, node: RedisNode) {
 async fn check_compression(release: Release, fixture: &TempDir) {
     let directory = fixture.path().join("restored");
     let mut node = RedisNode::start_with(|launch| launch.with_path("CAUSEWAY_DATA_DIR", &directory)).await;
-    let keys = directory.join("store/keys");
+    let keys = directory.join("store/keys.1");
+    assert!(keys.exists(), "a restore writes the first generation of keys");
     // Many tombstones cause a flush, and then a full compaction.
     let compact = async || {
         let before = tree(&keys.join("tables")).split_off(1);

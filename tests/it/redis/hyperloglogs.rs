@@ -7,10 +7,9 @@ use causeway_testkit::redis::hyperloglogs::{COUNTS, add, add_concurrently};
 use causeway_testkit::redis::ordered::{OrderedNodes, until_primary_among};
 use causeway_testkit::redis::{
     ACTIVE_ACTIVE, Client, RedisNode, SHORT_LOG, cluster, default_cluster, expect_everywhere, heal_by_state_transfer,
-    number,
 };
 use causeway_testkit::{Api, ask};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::repo::corpus::targets;
 
@@ -81,7 +80,8 @@ async fn ordered_database_counts_as_one_redis_and_pfcount_writes_nothing() {
 
 /// Returns how many ops a `PFADD` of a known element writes.
 async fn ops_of_known_element(api: &Api, mut client: Client) -> u64 {
-    let ops = async || api.status().await["vector"].as_object().unwrap().values().map(number).sum::<u64>();
+    let counter = |counter: &Value| counter.as_u64().unwrap();
+    let ops = async || api.status().await["vector"].as_object().unwrap().values().map(counter).sum::<u64>();
     client.expect("PFADD h a", json!([1]));
     let before = ops().await;
     client.expect("PFADD h a", json!([0]));

@@ -15,6 +15,12 @@ fn set_protocol(store: &TestStore, version: u32) {
     });
 }
 
+/// Waits until the compactor has handled the last flush, and has deleted the tables that it has replaced.
+fn settle(store: &TestStore) {
+    set_protocol(store, 9);
+    set_protocol(store, 8);
+}
+
 fn tables(store: &TestStore) -> Vec<PathBuf> {
     names(&path(&store.directory).join("store/keys/tables"))
 }
@@ -61,6 +67,7 @@ fn snapshot_from_before_the_change_outlasts_a_compaction() {
     let mut store = TestStore::new(DiskOptions { cache_bytes: 0, hot_bytes: 0, ..DiskOptions::default() });
     put(&mut store, Some("old"));
     store.free_write_buffers().unwrap();
+    settle(&store);
     let before = store.snapshot().unwrap();
     let expected = store.all_keys();
     set_protocol(&store, 9);
@@ -93,6 +100,7 @@ fn each_damaged_byte_of_a_compressed_block_is_detected() {
 fn tree_is_not_opened_again_without_its_list_of_tables() {
     let mut store = TestStore::new(DiskOptions { hot_bytes: 0, ..DiskOptions::default() });
     assert!(!is_written_compressed(&mut store, "k"));
+    settle(&store);
     fs::remove_file(path(&store.directory).join("store/keys/current")).unwrap();
     store.set_common_protocol(9);
     for _ in 0..3 {

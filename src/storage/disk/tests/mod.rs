@@ -197,7 +197,7 @@ fn a_newer_format_is_refused() {
     for bytes in [identity::encode(&newer), frame::seal(migration::NEWEST_FORMAT as u8 + 1, |bytes| bytes.push(0))] {
         fs::write(path(&directory).join("identity"), bytes).unwrap();
         let before = contents(&path(&directory));
-        assert!(matches!(refusal(&directory), OpenError::NewerFormat { found: 13, newest: 12, .. }));
+        assert!(matches!(refusal(&directory), OpenError::NewerFormat { found: 14, newest: 13, .. }));
         assert_eq!(contents(&path(&directory)), before);
     }
 }

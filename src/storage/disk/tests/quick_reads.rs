@@ -327,10 +327,10 @@ fn many_scans_in_several_runs_cause_a_full_compaction() {
         node.transact(|keys| names.iter().for_each(|name| _ = keys.put_element(KEY, Hash, *name, b"v").unwrap()));
         node.store.free_write_buffers().unwrap();
     }
-    let depth = || keys(&node.store).engine().compactor.level_0_depth();
-    assert_eq!(depth(), 2);
+    let runs = || keys(&node.store).engine().runs_with_elements();
+    assert_eq!(runs(), 2);
     until("the runs stay apart", || {
         assert_eq!(node.store.elements(KEY, &NameRange::of(Hash)).count(), 4);
-        depth() == 0
+        runs() == 1
     });
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use lsm_tree::compaction::Leveled;
+use lsm_tree::config::CompressionPolicy;
 use lsm_tree::{Config, Guard, SequenceNumberCounter};
 use tempfile::TempDir;
 
@@ -23,7 +24,8 @@ impl CheckedTree {
     fn new() -> Self {
         let directory = TempDir::new().unwrap();
         let seqno = SequenceNumberCounter::new(1);
-        let tree = Config::new(directory.path(), seqno.clone(), SequenceNumberCounter::default()).open().unwrap();
+        let config = Config::new(directory.path(), seqno.clone(), SequenceNumberCounter::default());
+        let tree = config.data_block_compression_policy(CompressionPolicy::disabled()).open().unwrap();
         Self { tree, seqno, expected: BTreeMap::new(), table_gc: TableGc::default(), _directory: directory }
     }
 
