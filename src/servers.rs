@@ -285,6 +285,7 @@ fn redis_options(
         answers,
         pubsub_bytes: config.max_pubsub_bytes,
         port: config.redis_listen.map_or(0, |address| address.port()),
+        tls: api.tls,
         only_sentinel: false,
         sharding: config.sharding.clone(),
         master_names: MasterNames::with_aliases(

@@ -107,6 +107,14 @@ pub(crate) const NOT_AN_INTEGER: CommandError = error("value is not an integer o
 pub(crate) const NOT_A_FLOAT: CommandError = error("value is not a valid float");
 pub(crate) const NO_SUCH_KEY: CommandError = error("no such key");
 pub(crate) const OVERFLOW: CommandError = error("increment or decrement would overflow");
+pub(crate) const PUBLISH_AT_SHARD: CommandError = CommandError {
+    code: "ERR",
+    message: Cow::Borrowed(
+        "PUBLISH would not reach the subscribers at other shards: use SPUBLISH, or a cluster of its own for these messages",
+    ),
+    scope: ErrorScope::Batch,
+    limit: None,
+};
 
 /// No client sees `ABANDONED` or `IN_DOUBT`. Their codes appear only in spans.
 pub(crate) const ABANDONED: CommandError = unanswered("abandoned", ErrorScope::Abandoned);

@@ -45,6 +45,15 @@ need_redis_server() { # Debian has the tools, but its server is older than the v
   ln -sf "$environment/bin/redis-server" "$target/tools/redis-server"
 }
 
+need_current_servers() { # the servers with the commands that came after Redis 7.2
+  local server
+  mkdir -p "$target/tools"
+  for server in redis-server=8.8.0 valkey-server=9.1.0; do
+    install_conda_package "${server%=*}" "${server#*=}" || continue
+    ln -sf "$target/conda/${server/=/-}/bin/${server%=*}" "$target/tools/$(tr = - <<<"${server%%.*}")"
+  done
+}
+
 need_redis_apps() { # need_redis_apps APPS MORE_APPS: installs the libraries and programs that their drivers need
   CAUSEWAY_TEST_DRIVERS=$(find "$@" -name 'app_*.py' -exec readlink -f {} + | sort)
   CAUSEWAY_TEST_SIDEKIQ_7=$(tests/tools/debian-next ruby-sidekiq ruby-redis-client ruby-connection-pool)/usr/share/rubygems-integration/all

@@ -97,6 +97,7 @@ step_static() {
   local others="$own_steps | $long_deletes | $long_caches | $long_cliffs | $long_moves | $endurance | $checker_speed"
   need_static_binary
   need_nextest
+  need_current_servers
   need_build
   CAUSEWAY_TEST_KILLS=100 CAUSEWAY_TEST_DISK_FAULTS=25 \
     cargo nextest run --locked "${test_programs[@]}" --run-ignored all --filterset "not ($others | $(without_shared))"

@@ -17,6 +17,7 @@ pub mod checkpoint;
 pub mod context;
 mod cursor;
 mod dto;
+pub mod dump;
 mod error;
 pub mod fetched_ops;
 pub mod file_usage;

@@ -5,7 +5,7 @@ use causeway_net::shards::{ALL_SLOTS, Shard, Sharding, slot_of};
 
 use super::Call;
 use super::server::subcommand_error;
-use crate::error::{Result, error, refusal};
+use crate::error::{Result, error};
 use crate::scripts;
 use crate::server::ServerState;
 use crate::wire::reply::{OK, Reply};
@@ -16,10 +16,9 @@ fn sharding(server: &ServerState) -> Result<&Sharding> {
     server.options.sharding.as_deref().ok_or(error("This instance has cluster support disabled"))
 }
 
-/// Fails if there are other shards. Commands call this if they work only when all clients connect to one cluster.
-pub(super) fn require_one_shard(server: &ServerState, why: &'static str) -> Result<()> {
-    let has_other_shards = server.options.sharding.as_ref().is_some_and(|sharding| sharding.has_other_shards());
-    if has_other_shards { Err(refusal("ERR", why)) } else { Ok(()) }
+/// Some commands work only if all clients connect to one cluster.
+pub(super) fn has_other_shards(server: &ServerState) -> bool {
+    server.options.sharding.as_ref().is_some_and(|sharding| sharding.has_other_shards())
 }
 
 /// `ASKING`, `READONLY` and `READWRITE` change nothing, because no slot moves, and no shard has a replica.
@@ -33,7 +32,7 @@ pub(super) fn cluster(call: &mut Call) -> Result<Reply> {
     let subcommand = call.bytes()?;
     match (&subcommand.to_ascii_lowercase()[..], call.args.len()) {
         (b"slots", 0) => Ok(Reply::array(shards.iter().map(slot_range))),
-        (b"shards", 0) => Ok(Reply::array(shards.iter().map(describe))),
+        (b"shards", 0) => Ok(Reply::array(shards.iter().map(|shard| describe(shard, call.server.options.tls)))),
         (b"nodes", 0) => Ok(Reply::Verbatim(shards.iter().map(|shard| node_line(sharding, shard)).collect())),
         (b"info", 0) => Ok(Reply::Verbatim(info(sharding))),
         (b"myid" | b"myshardid", 0) => Ok(id_of(&sharding.own).as_str().into()),
@@ -67,17 +66,18 @@ fn slot_range(shard: &Shard) -> Reply {
     Reply::array(bounds(shard).into_iter().chain([Reply::array(master)]))
 }
 
-fn describe(shard: &Shard) -> Reply {
-    let master = Reply::map([
-        ("id", id_of(shard).as_str().into()),
-        ("port", number(shard.port)),
+/// With TLS, the port is listed under both of its names, because clients differ in the one that they read.
+fn describe(shard: &Shard, has_tls: bool) -> Reply {
+    let mut master = vec![("id", id_of(shard).as_str().into()), ("port", number(shard.port))];
+    master.extend(has_tls.then(|| ("tls-port", number(shard.port))));
+    master.extend([
         ("ip", shard.host.as_str().into()),
         ("endpoint", shard.host.as_str().into()),
         ("role", "master".into()),
         ("replication-offset", number(0)),
         ("health", "online".into()),
     ]);
-    Reply::map([("slots", Reply::array(bounds(shard))), ("nodes", Reply::array([master]))])
+    Reply::map([("slots", Reply::array(bounds(shard))), ("nodes", Reply::array([Reply::map(master)]))])
 }
 
 /// Formats a shard's line of `CLUSTER NODES`. The port after `@` is 0, because there is no cluster bus.

@@ -80,7 +80,7 @@ pub(super) fn scan(call: &mut Call, kind: CollectionType) -> Result<Reply> {
     if call.keys.collection(&key, kind)?.is_none() {
         return Ok(Reply::array(["0".into(), Reply::Array(Vec::new())]));
     }
-    let options = ScanOptions::take(call, false)?;
+    let options = ScanOptions::take(call, Some(kind))?;
     // Redis returns a small collection in one page, whatever `COUNT` says, and some applications rely on that.
     let is_small = call.keys.is_at_most(&key, kind, MAX_SORTED_ELEMENTS)?;
     let mut range = NameRange::with_prefix(kind, &options.pattern.prefix());
@@ -111,8 +111,8 @@ pub(super) fn scan(call: &mut Call, kind: CollectionType) -> Result<Reply> {
     let items = if kind == CollectionType::SortedSet {
         Reply::array(found.iter().flat_map(|it| [it.name.clone(), double_text(it.score().get()).as_bytes().into()]))
     } else {
-        ElementList::of(call.supervisor, Columns::of(kind, true), Elements::new(found.into_iter().map(Ok)))?
-            .grouped(Grouping::Flat)
+        let columns = Columns::of(kind, options.has_values);
+        ElementList::of(call.supervisor, columns, Elements::new(found.into_iter().map(Ok)))?.grouped(Grouping::Flat)
     };
     Ok(Reply::array([cursor.to_string()[..].into(), items]))
 }

@@ -5,6 +5,7 @@ use causeway_protocol::types::CompactBytes;
 
 use super::Call;
 use crate::error::{NOT_A_FLOAT, OVERFLOW, Result, error};
+use crate::wire::element_list::ReplySize;
 use crate::wire::numbers::{FloatOperand, integer};
 use crate::wire::reply::Reply;
 
@@ -34,6 +35,26 @@ pub(super) fn hsetnx(call: &mut Call) -> Result<Reply> {
     let value = call.bytes()?;
     let is_missing = call.keys.element(&key, Hash, name)?.is_none();
     Ok((is_missing && call.keys.put_element(&key, Hash, name, value)?).into())
+}
+
+pub(super) fn hgetdel(call: &mut Call) -> Result<Reply> {
+    let key = call.key()?;
+    call.keys.collection(&key, Hash)?;
+    if call.option().as_deref() != Some("fields") {
+        return Err(error("Mandatory argument FIELDS is missing or not at the right position"));
+    }
+    if call.at_least(1, "Number of fields must be a positive integer")? != call.args.len() as u64 {
+        return Err(error("The `numfields` parameter must match the number of arguments"));
+    }
+    let mut values = Vec::new();
+    let mut size = ReplySize::default();
+    for name in call.args.clone() {
+        let value = call.keys.element(&key, Hash, name)?;
+        size.add(call.supervisor, 1, value.as_ref().map_or(0, |value| value.len()))?;
+        call.keys.remove_element(&key, Hash, name)?;
+        values.push(value.into());
+    }
+    Ok(Reply::Array(values))
 }
 
 pub(super) fn hincrby(call: &mut Call) -> Result<Reply> {

@@ -27,6 +27,8 @@ pub(super) enum KeyPositions {
     Pairs,
     /// The argument with this index says how many keys follow it.
     Counted(usize),
+    /// The first argument says how many pairs of a key and a value follow it.
+    CountedPairs,
     /// A key, a count, and that many more keys.
     KeyAndCounted,
     /// The first half of the arguments after `STREAMS`, if their number is even.
@@ -42,7 +44,9 @@ impl KeyPositions {
     /// name is word 0, and its last word is -1.
     pub(super) fn fixed(self) -> [i64; 3] {
         match self {
-            Self::NoKeys | Self::Counted(_) | Self::AfterStreams | Self::AfterSubcommand => [0, 0, 0],
+            Self::NoKeys | Self::Counted(_) | Self::CountedPairs | Self::AfterStreams | Self::AfterSubcommand => {
+                [0, 0, 0]
+            }
             Self::OneKey
             | Self::KeyAndPatterns
             | Self::KeyAndStore
@@ -71,6 +75,7 @@ impl KeyPositions {
     fn count_index(self) -> Option<usize> {
         match self {
             Self::Counted(index) => Some(index),
+            Self::CountedPairs => Some(0),
             Self::KeyAndCounted => Some(1),
             _ => None,
         }
@@ -80,7 +85,7 @@ impl KeyPositions {
     pub(super) fn select(self, args: Words<'_>) -> impl Iterator<Item = &[u8]> {
         let range = self.range(&args).unwrap_or_default();
         let step = match self {
-            Self::Pairs => 2,
+            Self::Pairs | Self::CountedPairs => 2,
             Self::KeyAndStore | Self::KeyAndGeoStore => range.end.max(2) - 1,
             _ => 1,
         };
@@ -108,6 +113,7 @@ impl KeyPositions {
             Self::AllKeys | Self::Pairs | Self::Channels => 0..args.len(),
             Self::AllButLast => 0..args.len().checked_sub(1)?,
             Self::Counted(index) => counted(args.clone(), index)?,
+            Self::CountedPairs => Some(1..2 * counted(args.clone(), 0)?.len()).filter(|keys| keys.end < args.len())?,
             Self::KeyAndCounted => 0..counted(args.clone(), 1)?.end,
         })
     }

@@ -5,17 +5,16 @@ use causeway_node::Glob;
 use causeway_protocol::types::Message;
 
 use super::Call;
-use super::cluster::require_one_shard;
+use super::cluster::has_other_shards;
 use super::server::subcommand_error;
-use crate::error::{Result, error};
+use crate::error::{PUBLISH_AT_SHARD, Result, error};
 use crate::pubsub::Topic;
 use crate::server::sentinel;
 use crate::wire::reply::{OK, Reply};
 
 pub(super) fn publish(call: &mut Call, is_sharded: bool) -> Result<Reply> {
-    if !is_sharded {
-        let why = "PUBLISH would not reach the subscribers at other shards: use SPUBLISH, or a cluster of its own for these messages";
-        require_one_shard(call.server, why)?;
+    if !is_sharded && has_other_shards(call.server) {
+        return Err(PUBLISH_AT_SHARD);
     }
     let message = Message { channel: call.bytes()?.into(), payload: call.bytes()?.into(), is_sharded };
     call.check_covered(text_of(&message.channel), "the channel")?;

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use causeway_net::security::auth::Scope;
 use causeway_node::Glob;
 use causeway_protocol::types::key_name::{DATABASES, database_of, name_of, stored_prefix};
-use causeway_protocol::types::{DataType, Key, Keyspace, OpSize, Outline, Siblings};
+use causeway_protocol::types::{CollectionType, DataType, Key, Keyspace, OpSize, Outline, Siblings};
 use causeway_storage::{Snapshot, StoredKeys};
 use itertools::Itertools;
 
@@ -159,19 +159,23 @@ fn is_in(database: Option<usize>, key: &str) -> bool {
 pub(super) struct ScanOptions<'a> {
     pub(super) pattern: Glob<'a>,
     pub(super) count: usize,
+    pub(super) has_values: bool,
     type_name: Option<String>,
 }
 
 impl<'a> ScanOptions<'a> {
-    pub(super) fn take(call: &mut Call<'a, '_>, allows_type: bool) -> Result<Self> {
-        let mut options = Self { pattern: Glob::ALL, count: DEFAULT_COUNT, type_name: None };
+    /// `kind` is the type of the scanned collection, or `None` for a scan over keys.
+    pub(super) fn take(call: &mut Call<'a, '_>, kind: Option<CollectionType>) -> Result<Self> {
+        let mut options = Self { pattern: Glob::ALL, count: DEFAULT_COUNT, has_values: true, type_name: None };
         while let Some(option) = call.option() {
             match &option[..] {
                 "match" => options.pattern = Glob::new(call.bytes()?)?,
                 "count" => {
                     options.count = usize::try_from(call.integer()?).ok().filter(|count| *count > 0).ok_or(SYNTAX)?
                 }
-                "type" if allows_type => options.type_name = Some(call.option().ok_or(SYNTAX)?),
+                "type" if kind.is_none() => options.type_name = Some(call.option().ok_or(SYNTAX)?),
+                "novalues" if kind == Some(CollectionType::Hash) => options.has_values = false,
+                "novalues" => return Err(error("NOVALUES option can only be used in HSCAN")),
                 _ => return Err(SYNTAX),
             }
         }
@@ -187,7 +191,7 @@ pub(super) fn take_cursor(call: &mut Call) -> Result<u64> {
 
 pub(super) fn scan(call: &mut Call) -> Result<Reply> {
     let cursor = take_cursor(call)?;
-    let options = ScanOptions::take(call, true)?;
+    let options = ScanOptions::take(call, None)?;
     let find = || call.server.cursors.find(cursor).and_then(|key| std::str::from_utf8(&key).ok().map(Key::from));
     let mut last = if cursor == 0 { None } else { Some(find().ok_or(UNKNOWN_CURSOR)?) };
     let mut walk = KeyWalk::new(call, Some(call.session.database), options.pattern, last.as_deref())?;

@@ -6,9 +6,9 @@ use causeway_node::{ClientAddress, Directory, ListedPeer, SentinelDemand};
 use tokio::time::timeout;
 
 use super::Call;
-use super::cluster::require_one_shard;
+use super::cluster::has_other_shards;
 use super::server::subcommand_error;
-use crate::error::{CommandError, Result, coded, error};
+use crate::error::{CommandError, Result, coded, error, refusal};
 use crate::server::ServerState;
 use crate::server::sentinel::{Master, MasterKind, MasterName};
 use crate::wire::framing::Words;
@@ -39,10 +39,12 @@ pub(crate) async fn wait_for_primary(server: &ServerState, mut command: Words<'_
 }
 
 pub(super) fn sentinel(call: &mut Call) -> Result<Reply> {
-    require_one_shard(
-        call.server,
-        "this cluster is one of several shards: connect as to a Redis Cluster, without SENTINEL",
-    )?;
+    if has_other_shards(call.server) {
+        return Err(refusal(
+            "ERR",
+            "this cluster is one of several shards: connect as to a Redis Cluster, without SENTINEL",
+        ));
+    }
     let subcommand = call.bytes()?;
     let names = &call.server.options.master_names;
     let name = || {

@@ -4,6 +4,7 @@
 use causeway_net::security::auth::Scope;
 
 use super::key_positions::KeyPositions;
+use super::tips::tips_of;
 use super::{Access, COMMANDS, Call, CommandSpec, Group, find};
 use crate::error::{CommandError, Result, error, shown, wrong_arity};
 use crate::server::slow_log::SlowEntry;
@@ -24,6 +25,23 @@ const SUBCOMMANDS_WITH_KEYS: [(&str, i64); 10] = [
     ("xinfo|consumers", 4),
     ("xinfo|groups", 3),
     ("xinfo|stream", -3),
+];
+/// The subcommands that these clients must send to all shards, according to their [tips](super::tips).
+const SUBCOMMANDS_FOR_ALL_SHARDS: [(&str, i64); 14] = [
+    ("client|setinfo", 4),
+    ("client|setname", 3),
+    ("config|set", -4),
+    ("latency|histogram", -2),
+    ("latency|history", 3),
+    ("latency|latest", 2),
+    ("latency|reset", -2),
+    ("script|exists", -3),
+    ("script|flush", -2),
+    ("script|kill", 2),
+    ("script|load", 3),
+    ("slowlog|get", -2),
+    ("slowlog|len", 2),
+    ("slowlog|reset", 2),
 ];
 
 /// Returns the error for a subcommand that is unknown, or has the wrong number of arguments.
@@ -86,8 +104,10 @@ fn getkeys(call: &mut Call) -> Result<Reply> {
 }
 
 fn describe(spec: &CommandSpec) -> Reply {
-    let own = SUBCOMMANDS_WITH_KEYS.iter().filter(|(name, _)| name.split('|').next() == Some(spec.name));
-    let subcommands = own.map(|(name, arity)| entry(spec, name, *arity, [2, 2, 1], Vec::new()));
+    let with_keys = SUBCOMMANDS_WITH_KEYS.map(|(name, arity)| (name, arity, [2, 2, 1]));
+    let all = with_keys.into_iter().chain(SUBCOMMANDS_FOR_ALL_SHARDS.map(|(name, arity)| (name, arity, [0, 0, 0])));
+    let own = all.filter(|(name, ..)| name.split('|').next() == Some(spec.name));
+    let subcommands = own.map(|(name, arity, key_positions)| entry(spec, name, arity, key_positions, Vec::new()));
     entry(spec, spec.name, spec.arity, spec.key_positions.fixed(), subcommands.collect())
 }
 
@@ -106,11 +126,10 @@ fn entry(spec: &CommandSpec, name: &str, arity: i64, key_positions: [i64; 3], su
     let movable = spec.key_positions.are_movable().then_some("movablekeys");
     let flags = [flag, deny_oom, no_script, blocking, movable].into_iter().flatten();
     let head = [name.into(), arity.into(), Reply::Set(flags.map(Reply::Status).collect())];
-    // Categories, tips, key specifications and subcommands.
-    let details = [Vec::new(), Vec::new(), Vec::new(), subcommands].map(|items| {
-        // The subcommands must be an array: libraries turn a RESP set into a native set, which can't hold nested entries.
-        if items.is_empty() { Reply::Set(items) } else { Reply::Array(items) }
-    });
+    // The subcommands must be an array: libraries turn a RESP set into a native set, which can't hold nested entries.
+    let subcommands = if subcommands.is_empty() { Reply::Set(subcommands) } else { Reply::Array(subcommands) };
+    let [categories, key_specifications] = [(); 2].map(|()| Reply::Set(Vec::new()));
+    let details = [categories, Reply::Set(tips_of(name).map(Reply::from).collect()), key_specifications, subcommands];
     Reply::array(head.into_iter().chain(key_positions.map(Reply::from)).chain(details))
 }
 

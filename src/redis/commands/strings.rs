@@ -1,11 +1,11 @@
 //! Strings, and counters, which Redis clients see as strings.
 
 use causeway_net::security::auth::Scope;
-use causeway_protocol::types::{ExpiryChange, Item, Limit, ShownValue, Ttl};
+use causeway_protocol::types::{DataType, ExpiryChange, Item, Limit, ShownValue, Ttl};
 
 use super::Call;
 use super::expiry::{TimeForm, ttl_until};
-use crate::error::{NOT_A_FLOAT, NOT_AN_INTEGER, OVERFLOW, Result, SYNTAX, error};
+use crate::error::{NOT_A_FLOAT, NOT_AN_INTEGER, OVERFLOW, Result, SYNTAX, error, wrong_arity};
 use crate::wire::numbers::{FloatOperand, integer};
 use crate::wire::reply::{OK, Reply};
 
@@ -18,15 +18,32 @@ pub(super) fn get(call: &mut Call) -> Result<Reply> {
     Ok(value_of(call.keys.string(&key)?))
 }
 
-/// The options of `SET` and `GETEX`.
+/// The commands that take [`StringOptions`].
+#[derive(Clone, Copy, PartialEq)]
+enum OptionsOf {
+    Set,
+    MSetEx,
+    GetEx,
+}
+
 #[derive(Default)]
 struct StringOptions<'a> {
-    /// `Some(true)` for `XX`, and `Some(false)` for `NX`.
-    must_exist: Option<bool>,
+    condition: Option<WriteCondition>,
+    /// The value after `IFEQ` or `IFNE`.
+    compared: &'a [u8],
     returns_old: bool,
     expiry: Option<ExpiryOption>,
     /// The time argument after `EX`, `PX`, `EXAT` or `PXAT`.
     time: &'a [u8],
+}
+
+/// `NX`, `XX`, `IFEQ` and `IFNE`.
+#[derive(Clone, Copy, PartialEq)]
+enum WriteCondition {
+    Missing,
+    Present,
+    Equal,
+    Different,
 }
 
 #[derive(Clone, Copy, PartialEq)]
@@ -37,20 +54,28 @@ enum ExpiryOption {
 }
 
 impl<'a> StringOptions<'a> {
-    /// Takes the options of `SET` if `is_set`, and else those of `GETEX`.
-    fn take(call: &mut Call<'a, '_>, is_set: bool) -> Result<Self> {
+    fn take(call: &mut Call<'a, '_>, command: OptionsOf) -> Result<Self> {
         /// Stores the choice of an option. An option may be repeated, but fails if an alternative was chosen before.
         fn choose<T: Copy + PartialEq>(slot: &mut Option<T>, choice: T) -> Result<()> {
             if *slot.get_or_insert(choice) == choice { Ok(()) } else { Err(SYNTAX) }
         }
         let mut options = Self::default();
         while let Some(option) = call.option() {
-            match &option[..] {
-                "nx" | "xx" if is_set => choose(&mut options.must_exist, option == "xx")?,
-                "get" if is_set => options.returns_old = true,
-                "keepttl" if is_set => choose(&mut options.expiry, ExpiryOption::Keep)?,
-                "persist" if !is_set => choose(&mut options.expiry, ExpiryOption::Persist)?,
-                other => {
+            match (&option[..], command) {
+                ("nx", OptionsOf::Set | OptionsOf::MSetEx) => choose(&mut options.condition, WriteCondition::Missing)?,
+                ("xx", OptionsOf::Set | OptionsOf::MSetEx) => choose(&mut options.condition, WriteCondition::Present)?,
+                ("ifeq", OptionsOf::Set) => {
+                    choose(&mut options.condition, WriteCondition::Equal)?;
+                    options.compared = call.bytes()?;
+                }
+                ("ifne", OptionsOf::Set) => {
+                    choose(&mut options.condition, WriteCondition::Different)?;
+                    options.compared = call.bytes()?;
+                }
+                ("get", OptionsOf::Set) => options.returns_old = true,
+                ("keepttl", OptionsOf::Set | OptionsOf::MSetEx) => choose(&mut options.expiry, ExpiryOption::Keep)?,
+                ("persist", OptionsOf::GetEx) => choose(&mut options.expiry, ExpiryOption::Persist)?,
+                (other, _) => {
                     choose(&mut options.expiry, ExpiryOption::End(TimeForm::of_option(other).ok_or(SYNTAX)?))?;
                     options.time = call.bytes()?;
                 }
@@ -64,32 +89,55 @@ impl<'a> StringOptions<'a> {
         let Some(ExpiryOption::End(form)) = self.expiry else { return Ok(Some(Ttl::Unlimited)) };
         Ok(ttl_until(form.positive_end(call, self.time)?, call.keys.now()))
     }
+
+    fn allow_write(&self, call: &Call, key: &str) -> Result<bool> {
+        match self.condition {
+            None => Ok(true),
+            Some(WriteCondition::Missing) => Ok(call.keys.outline(key)?.is_none()),
+            Some(WriteCondition::Present) => Ok(call.keys.outline(key)?.is_some()),
+            Some(WriteCondition::Equal) => has_string(call, key, self.compared),
+            Some(WriteCondition::Different) => Ok(!has_string(call, key, self.compared)?),
+        }
+    }
+
+    /// Writes a value with the [time to live](Self::ttl) of the options, or with the key's old expiry.
+    fn write(&self, call: &mut Call, key: &str, value: &[u8], ttl: Option<Ttl>) -> Result<()> {
+        match ttl {
+            Some(_) if self.expiry == Some(ExpiryOption::Keep) => {
+                let expiry = call.keys.outline(key)?.map_or(ExpiryChange::UNLIMITED, |old| old.expiry);
+                call.keys.set(key, value, expiry)?;
+            }
+            Some(ttl) => call.keys.set(key, value, ExpiryChange::Set(ttl))?,
+            None => drop(call.keys.delete(key)?),
+        }
+        Ok(())
+    }
+}
+
+/// Whether a key has exactly this value. That reveals the value, so the client needs the scope `read`.
+fn has_string(call: &Call, key: &str, value: &[u8]) -> Result<bool> {
+    call.require(Scope::Read)?;
+    Ok(call.keys.string(key)?.is_some_and(|item| *item.value.bytes() == *value))
 }
 
 pub(super) fn set(call: &mut Call) -> Result<Reply> {
     let key = call.key()?;
     let value = call.bytes()?;
-    let options = StringOptions::take(call, true)?;
+    let options = StringOptions::take(call, OptionsOf::Set)?;
     set_with(call, &key, value, options)
 }
 
 fn set_with(call: &mut Call, key: &str, value: &[u8], options: StringOptions) -> Result<Reply> {
     let ttl = options.ttl(call)?;
-    let keeps_expiry = options.expiry == Some(ExpiryOption::Keep);
     let old = if options.returns_old {
         call.require(Scope::Read)?;
         call.keys.string(key)?
     } else {
         None
     };
-    let expiry =
-        if keeps_expiry || options.must_exist.is_some() { call.keys.outline(key)?.map(|it| it.expiry) } else { None };
-    let applies = options.must_exist.is_none_or(|must_exist| must_exist == expiry.is_some());
-    match ttl {
-        _ if !applies => {}
-        Some(_) if keeps_expiry => call.keys.set(key, value, expiry.unwrap_or(ExpiryChange::UNLIMITED))?,
-        Some(ttl) => call.keys.set(key, value, ExpiryChange::Set(ttl))?,
-        None => drop(call.keys.delete(key)?),
+    let applies = options.allow_write(call, key)?;
+    if applies {
+        options.write(call, key, value, ttl)?;
     }
     Ok(if options.returns_old { value_of(old) } else { applies.then_some(OK).into() })
 }
@@ -115,9 +163,34 @@ pub(super) fn getdel(call: &mut Call) -> Result<Reply> {
     Ok(value_of(old))
 }
 
+pub(super) fn delex(call: &mut Call) -> Result<Reply> {
+    let key = call.key()?;
+    let Some(condition) = call.option() else { return Ok(call.keys.invalidate(&key)?.into()) };
+    if call.args.len() != 1 {
+        return Err(wrong_arity(call.spec.name));
+    }
+    let compared = call.bytes()?;
+    let applies = match (call.keys.outline(&key)?.map(|outline| outline.data_type), &condition[..]) {
+        (None, _) => false,
+        (Some(DataType::Collection(_)), _) => {
+            return Err(error("Key should be of string type if conditions are specified"));
+        }
+        (_, "ifeq") => has_string(call, &key, compared)?,
+        (_, "ifne") => !has_string(call, &key, compared)?,
+        _ => return Err(error("Invalid condition. Use IFEQ or IFNE")),
+    };
+    Ok((applies && call.keys.invalidate(&key)?).into())
+}
+
+pub(super) fn delifeq(call: &mut Call) -> Result<Reply> {
+    let key = call.key()?;
+    let compared = call.bytes()?;
+    Ok((has_string(call, &key, compared)? && call.keys.invalidate(&key)?).into())
+}
+
 pub(super) fn getex(call: &mut Call) -> Result<Reply> {
     let key = call.key()?;
-    let options = StringOptions::take(call, false)?;
+    let options = StringOptions::take(call, OptionsOf::GetEx)?;
     let Some(Item { value, expiry, .. }) = call.keys.string(&key)? else { return Ok(Reply::Null) };
     match options.ttl(call)? {
         Some(Ttl::Unlimited) if options.expiry.is_none() || expiry.end(call.keys.now()).is_none() => {}
@@ -156,6 +229,25 @@ pub(super) fn msetnx(call: &mut Call) -> Result<Reply> {
         }
     }
     mset(call).map(|_| true.into())
+}
+
+pub(super) fn msetex(call: &mut Call) -> Result<Reply> {
+    const INVALID_COUNT: &str = "invalid numkeys value";
+    let count = i32::try_from(call.at_least(1, INVALID_COUNT)?).map_err(|_| error(INVALID_COUNT))? as usize;
+    if count > call.args.len() / 2 {
+        return Err(error("wrong number of key-value pairs"));
+    }
+    call.check_key_count(count)?;
+    let pairs = (0..count).map(|_| Ok((call.key()?, call.bytes()?))).collect::<Result<Vec<_>>>()?;
+    let options = StringOptions::take(call, OptionsOf::MSetEx)?;
+    let ttl = options.ttl(call)?;
+    for (key, _) in &pairs {
+        if !options.allow_write(call, key)? {
+            return Ok(false.into());
+        }
+    }
+    pairs.iter().try_for_each(|(key, value)| options.write(call, key, value, ttl))?;
+    Ok(true.into())
 }
 
 pub(super) fn bytes_of(item: Option<&Item>) -> std::borrow::Cow<'_, [u8]> {

@@ -17,13 +17,13 @@ use super::Group::{
 };
 use super::expiry::{self, MILLIS, SECONDS, UNIX_MILLIS, UNIX_SECONDS};
 use super::key_positions::KeyPositions::{
-    AfterSubcommand, AllButFirst, AllKeys, Channel, Channels, Counted, KeyAndPatterns, KeyAndStore, NoKeys, OneKey,
-    Pairs, TwoKeys,
+    AfterSubcommand, AllButFirst, AllKeys, Channel, Channels, Counted, CountedPairs, KeyAndPatterns, KeyAndStore,
+    NoKeys, OneKey, Pairs, TwoKeys,
 };
 use super::{
-    CommandSpec, ScriptArgument, Subscription, bitfields, bits, client, cluster, command, config, hyperloglogs, info,
-    inspection, keys, pubsub, replication, scans, scripting, sentinel, server, session, sorting, strings, tracking,
-    transactions, waits,
+    CommandSpec, ScriptArgument, Subscription, bitfields, bits, client, cluster, command, config, dumps, hyperloglogs,
+    info, inspection, keys, pubsub, replication, scans, scripting, sentinel, server, session, sorting, strings,
+    tracking, transactions, waits,
 };
 use crate::pubsub::Topic;
 use crate::wire::reply::OK;
@@ -38,7 +38,7 @@ const FOR_CLUSTER_CLIENTS: &str = "Does nothing; clients of Redis Cluster send i
 const OF_KEYS: &[CommandSpec] = &[
     command(Strings, "get", 2, Read, OneKey, strings::get).help("key", "Returns the value"),
     command(Strings, "set", -3, Write, OneKey, strings::set)
-        .help("key value [NX|XX] [GET] [EX s|PX ms|EXAT s|PXAT ms|KEEPTTL]", "Writes a value"),
+        .help("key value [NX|XX|IFEQ old|IFNE old] [GET] [EX s|PX ms|EXAT s|PXAT ms|KEEPTTL]", "Writes a value"),
     command(Strings, "setnx", 3, Write, OneKey, strings::msetnx)
         .help("key value", "Writes a value if the key has none"),
     command(Strings, "setex", 4, Write, OneKey, |call| strings::set_expiring(call, SECONDS))
@@ -49,6 +49,10 @@ const OF_KEYS: &[CommandSpec] = &[
         .help("key value", "Writes a value, and returns the old one"),
     command(Strings, "getdel", 2, Update, OneKey, strings::getdel).help("key", "Deletes a value, and returns it")
         .with(&[AddsNothing, DeletesKeys]),
+    command(Strings, "delex", -2, Write, OneKey, strings::delex)
+        .help("key [IFEQ value|IFNE value]", "Deletes a key if its value meets a condition").with(&[AddsNothing, DeletesKeys]),
+    command(Strings, "delifeq", 3, Update, OneKey, strings::delifeq)
+        .help("key value", "Deletes a key if it has this value").with(&[AddsNothing, DeletesKeys]),
     command(Strings, "getex", -2, Update, OneKey, strings::getex)
         .help("key [EX s|PX ms|EXAT s|PXAT ms|PERSIST]", "Returns the value, and changes its expiry")
         .with(&[AddsNothing]),
@@ -57,6 +61,9 @@ const OF_KEYS: &[CommandSpec] = &[
         .help("key value [key value ...]", "Writes several values"),
     command(Strings, "msetnx", -3, Write, Pairs, strings::msetnx)
         .help("key value [key value ...]", "Writes several values if none of the keys has one"),
+    command(Strings, "msetex", -4, Write, CountedPairs, strings::msetex)
+        .help("numkeys key value [key value ...] [NX|XX] [EX s|PX ms|EXAT s|PXAT ms|KEEPTTL]",
+            "Writes several values with one expiry"),
     command(Strings, "append", 3, Write, OneKey, strings::append).help("key value", "Appends to the value")
         .causing(KeyCause::Append),
     command(Strings, "strlen", 2, Read, OneKey, strings::strlen).help("key", "Returns the length in bytes"),
@@ -109,6 +116,9 @@ const OF_KEYS: &[CommandSpec] = &[
         .help("key newkey [DB index] [REPLACE]", "Copies a value and its expiry").causing(KeyCause::Copy),
     command(Keys, "move", 3, Update, OneKey, keys::move_to).help("key index", "Moves a key to another database")
         .causing(KeyCause::Move).with(&[AddsNothing]),
+    command(Keys, "dump", 2, Read, OneKey, dumps::dump).help("key", "Returns the value as a payload for RESTORE"),
+    command(Keys, "restore", -4, Write, OneKey, dumps::restore)
+        .help("key milliseconds payload [REPLACE] [ABSTTL] [IDLETIME seconds|FREQ frequency]", "Writes the value of a DUMP"),
     command(Keys, "sort", -2, Update, KeyAndStore, |call| sorting::sort(call, false))
         .help("key [BY pattern] [LIMIT offset count] [GET pattern ...] [ASC|DESC] [ALPHA] [STORE newkey]",
             "Sorts a list, a set or a sorted set").causing(KeyCause::SortStore).or_reading("sort_ro"),

@@ -13,7 +13,7 @@ use causeway_status::{FindingKind, Incidents};
 use causeway_util::throttle::Throttle;
 use prometheus::IntCounterVec;
 
-use crate::error::{CommandError, LimitRefusal, SETTINGS};
+use crate::error::{CommandError, LimitRefusal, PUBLISH_AT_SHARD, SETTINGS};
 
 const MIN_TRANSACTION_TIME: Duration = Duration::from_secs(5);
 const MIN_WRITE_WORK: usize = 4_000_000;
@@ -78,8 +78,11 @@ impl RefusalLog {
     }
 
     /// If `error` says that a command has exceeded a limit, counts it, reports it for a finding, and logs it. Logs at most one line
-    /// per setting and [`LOG_INTERVAL`]. Ignores all other errors.
+    /// per setting and [`LOG_INTERVAL`]. A `PUBLISH` that a shard has rejected is only reported. Ignores all other errors.
     pub(crate) fn record(&self, error: &CommandError, incidents: &Incidents) {
+        if *error == PUBLISH_AT_SHARD {
+            incidents.record(FindingKind::PublishRejected, "the shard has rejected PUBLISH", None, 1);
+        }
         let Some(LimitRefusal { setting, command, key, database }) = error.limit.as_deref() else { return };
         debug_assert!(SETTINGS.contains(setting), "{setting}");
         let count = self.counts.with_label_values(&[setting]);

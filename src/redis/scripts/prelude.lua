@@ -99,6 +99,9 @@ function redis.set_repl() end
 function redis.breakpoint() return false end
 function redis.debug() end
 
+-- Valkey's name for the table.
+server = redis
+
 setmetatable(_G, {
     __index = function(_, name)
         -- A script has `KEYS` and `ARGV` as locals, but `_G.KEYS` and the code of `loadstring` look them up here.

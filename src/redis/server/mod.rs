@@ -50,6 +50,8 @@ pub struct RedisOptions {
     pub pubsub_bytes: usize,
     /// The port that `INFO` names.
     pub port: u16,
+    /// Whether the port speaks TLS.
+    pub tls: bool,
     /// Whether the port acts only as a Sentinel. It then serves no keys, and delivers only the pub/sub messages that the node
     /// itself publishes.
     pub only_sentinel: bool,

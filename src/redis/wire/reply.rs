@@ -7,7 +7,7 @@ use causeway_protocol::types::{CompactBytes, EntryContent, Score, ShownValue, St
 
 use super::element_list::{ElementCell, ElementList, Grouping};
 use super::numbers::{coordinate_text, double_text};
-use crate::error::CommandError;
+use crate::error::{CommandError, PUBLISH_AT_SHARD};
 
 pub(crate) const OK: Reply = Reply::Status("OK");
 
@@ -149,7 +149,7 @@ pub(crate) struct ReplyBuffer {
     pub(crate) bytes: Vec<u8>,
     /// The codes of the error replies.
     pub(crate) errors: Vec<Cow<'static, str>>,
-    /// The errors of the commands that have exceeded a configured limit.
+    /// The errors of the commands that have exceeded a configured limit, or published at a shard.
     pub(crate) refusals: Vec<CommandError>,
 }
 
@@ -230,7 +230,7 @@ impl ReplyBuffer {
         // Replace control characters: the message may quote the client's input, and a line break would end the reply early.
         self.line(b'-', format!("{code} {message}").replace(char::is_control, " ").as_bytes());
         self.errors.push(Cow::Borrowed(code));
-        if error.limit.is_some() {
+        if error.limit.is_some() || *error == PUBLISH_AT_SHARD {
             self.refusals.push(error.clone());
         }
     }

@@ -193,6 +193,9 @@ kinds! {
     LimitRefusals "limit-refusals" Warning
         "Many libraries hide that error, so a queue can stand still or a cache stay stale."
         "Raise the setting on all nodes, or do less at once. The log names the command."
+    PublishRejected "publish-rejected" Warning
+        "No subscriber gets these messages. Many libraries hide that error."
+        "Use SPUBLISH and SSUBSCRIBE, or a cluster without shards for pub/sub."
     CertificateExpires "certificate-expires" Warning
         "Clients and peers refuse new connections once it has expired."
         "Replace the certificate, which the log names."

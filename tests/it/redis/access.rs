@@ -4,7 +4,8 @@ mod flushes;
 
 use std::sync::Arc;
 
-use causeway_testkit::redis::{Client, RedisNode};
+use causeway_testkit::redis::shards::as_shard;
+use causeway_testkit::redis::{Client, RedisNode, reply_field};
 use causeway_testkit::tokens::{self, issue};
 use causeway_testkit::{Authority, Events, TlsFiles, send, send_ok};
 use reqwest::Method;
@@ -133,7 +134,7 @@ async fn set_commands_need_all_their_keys_and_scopes() {
 async fn a_node_with_a_certificate_speaks_only_tls() {
     let (directory, authority) = (TempDir::new().unwrap(), Authority::new("one"));
     let files = TlsFiles::new(directory.path(), "node", &authority.issue(), &[&authority]);
-    let node = RedisNode::start_with(|launch| files.of(launch, &[authority.pem()])).await;
+    let node = RedisNode::start_with(|launch| files.of(as_shard(launch, 0, &[7001]), &[authority.pem()])).await;
     node.client().expect_error("SET plain 1", "this port speaks TLS");
 
     let mut roots = RootCertStore::empty();
@@ -141,6 +142,7 @@ async fn a_node_with_a_certificate_speaks_only_tls() {
     let config = ClientConfig::builder().with_root_certificates(roots).with_no_client_auth();
     let connection = ClientConnection::new(Arc::new(config), "localhost".try_into().unwrap()).unwrap();
     let mut client = Client::over(StreamOwned::new(connection, node.client().stream));
+    assert_eq!(reply_field(&client.call("CLUSTER SHARDS")[0][3][0], "tls-port"), 7001);
     let large = "v".repeat(1 << 20);
     client.expect(&format!("SET a {large}; GET a; GET plain; QUIT"), json!(["+OK", large, null, "+OK"]));
     assert_eq!(client.next_reply(), None);

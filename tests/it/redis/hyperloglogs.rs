@@ -15,7 +15,7 @@ use crate::repo::corpus::targets;
 
 #[test]
 fn the_fuzz_target_passes_with_damaged_values() {
-    damaged_values().take(1_000).for_each(|value| targets::hyperloglog(&value));
+    damaged_values("hyperloglog").take(1_000).for_each(|value| targets::hyperloglog(&value));
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -50,6 +50,9 @@ async fn node_describes_the_map_as_a_redis_cluster() {
     ] {
         assert!(client.call(command).to_string().contains(text), "{command}");
     }
+    assert!(!client.call("CLUSTER SHARDS").to_string().contains("tls-port"));
+    let tips = json!(["request_policy:all_shards", "response_policy:all_succeeded"]);
+    assert_eq!(client.call("COMMAND INFO flushall")[0][7], tips);
     let subcommands = client.call("COMMAND INFO xinfo")[0][9].clone();
     assert_eq!([&subcommands[2][0], &subcommands[2][3]], [&json!("xinfo|stream"), &json!(2)]);
 }
@@ -86,6 +89,7 @@ async fn transaction_needs_one_slot_of_the_shard() {
     assert_error(&replies[3], "EXECABORT");
     client.expect_error("WATCH b; MULTI; SET b 1; SET c 1; EXEC", CROSSSLOT);
     client.expect_error("MSET a 1 b 1", CROSSSLOT);
+    client.expect_error("MSETEX 2 b 1 c 1 EX 9", CROSSSLOT);
     client.expect_error("WATCH a", MOVED_A);
     assert_eq!(client.call("DBSIZE"), 0);
     // The refused transaction has ended the watch.
@@ -176,6 +180,7 @@ async fn publish_and_sentinel_need_a_single_shard() {
     let node = first_of_two().await;
     let (mut client, mut subscriber) = (node.client(), node.client());
     client.expect_error("PUBLISH b m", "use SPUBLISH, or a cluster of its own");
+    node.process.api.until_finding_says("publish-rejected", "PUBLISH").await;
     client.expect_error("MULTI; SET b 1; PUBLISH b m; EXEC", "SPUBLISH");
     assert_error(&eval(&mut client, "redis.call('SET', 'b', 1) redis.pcall('PUBLISH', 'b', 'm')", &[]), "SPUBLISH");
     assert_eq!(client.call("EXISTS b"), 0);

@@ -180,3 +180,14 @@ async fn token_covers_the_keys_of_all_stream_commands() {
         client.call(&command.replace('#', "app:s"));
     }
 }
+
+#[tokio::test]
+async fn read_of_the_last_entry_waits_only_for_an_empty_stream() {
+    let node = RedisNode::start(&[]).await;
+    let mut client = node.client();
+    client.call("XADD s 1 f first; XADD s 2 f last; XADD s 3 f deleted; XDEL s 3; XADD empty MAXLEN 0 5 f v");
+    assert_eq!(values(&client.call("XREAD BLOCK 0 STREAMS s +")), ["last"]);
+    let [mut waiting] = waiters(node.port, ["XREAD BLOCK 0 STREAMS empty +"]).await;
+    client.call("XADD empty 6 f new");
+    assert_eq!(values(&waiting.reply()), ["new"]);
+}

@@ -22,8 +22,12 @@ const MAX_CORPUS_BYTES: usize = 32 * 1024;
 #[test]
 fn fuzz_corpus_passes_its_targets() {
     let mut bytes = 0;
-    let of_the_server: [(_, targets::Target); 3] =
-        [("body", body::body), ("libraries", libraries::libraries), ("redis", redis::redis)];
+    let of_the_server: [(_, targets::Target); 4] = [
+        ("body", body::body),
+        ("libraries", libraries::libraries),
+        ("redis", redis::redis),
+        ("restore", redis::restore),
+    ];
     for (name, target) in targets::TARGETS.iter().chain(&of_the_server) {
         let inputs = inputs(name);
         assert!(!inputs.is_empty(), "there is no corpus for {name}");

@@ -16,14 +16,12 @@ DRIVERS = {
     Path(path).stem.removeprefix("app_"): Path(path) for path in os.environ["CAUSEWAY_TEST_DRIVERS"].splitlines()
 }
 
-# These scenarios fail without the command. All others must pass.
+# These scenarios fail without the command.
 MISSING_COMMANDS = {
-    # The dump format of Redis.
-    "migration/dump": "DUMP",
-    "migration/migrate": "RESTORE",
     "migration/rdb_export": "SYNC",
-    "migration/restore": "RESTORE",
 }
+# These scenarios restore the payloads of Redis.
+FOREIGN_PAYLOADS = ["migration/migrate", "migration/restore"]
 
 # A driver ends each scenario after 60 s, by SIGALRM. With 10,000 writes one by one, that would test the speed of the
 # machine. The timeout of `check` still ends a scenario that hangs.
@@ -56,7 +54,7 @@ def check(scenario: str, port: int) -> None:
     assert (process.returncode, output.split()) == (0, ["ok", name]), output
 
 
-SUPPORTED = [each for each in all_scenarios() if each not in MISSING_COMMANDS]
+SUPPORTED = [each for each in all_scenarios() if each not in [*MISSING_COMMANDS, *FOREIGN_PAYLOADS]]
 
 
 @pytest.fixture(scope="module")
@@ -84,6 +82,12 @@ def test_scenario_passes_in_an_active_active_database(active_active: Cluster, sc
 def test_scenario_needs_a_missing_command(cluster: Cluster, scenario: str) -> None:
     with needing(MISSING_COMMANDS[scenario], cluster.nodes[0]) as port:
         check(scenario, port)
+
+
+@pytest.mark.parametrize("scenario", FOREIGN_PAYLOADS)
+def test_payload_of_redis_gets_an_error_that_names_the_copy(cluster: Cluster, scenario: str) -> None:
+    with pytest.raises(AssertionError, match="causeway copy"):
+        check(scenario, cluster.nodes[0].redis_port)
 
 
 @pytest.mark.parametrize("protocol", [2, 3])

@@ -230,6 +230,25 @@ def test_bullmq_runs_jobs_at_all_shards(shards: ShardSet) -> None:
         shards.until_replicated(shard, "bull:*")
 
 
+def test_spring_session_changes_ids_across_shards(shards: ShardSet, tmp_path: Path) -> None:
+    site = shards.sites[0]
+    settings = {
+        "server.port": 8080,
+        "server.address": "127.0.0.1",
+        "spring.data.redis.cluster.nodes": f"127.0.0.1:{PORTS[0]}",
+        "spring.data.redis.password": shards.token,
+        "spring.data.redis.ssl.bundle": "shards",
+        "spring.ssl.bundle.pem.shards.truststore.certificate": shards.directory / "ca.pem",
+    }
+    java = ["java", "-XX:TieredStopAtLevel=1", "--class-path", java_class_path(), APPS / "SpringSite.java"]
+    with site.running(*java, *(f"--{name}={value}" for name, value in settings.items())):
+        until(lambda: site.attempt("curl", "-fsS", "http://127.0.0.1:8080/page").stdout or None)
+        for user in map(str, range(6)):
+            curl = ["curl", "-fsS", "--cookie", tmp_path / user, "--cookie-jar", tmp_path / user]
+            pages = [site.run(*curl, f"http://127.0.0.1:8080/{path}") for path in (f"login?user={user}", "new-id", "page")]
+            assert pages == ["", "", user]
+
+
 def test_cluster_check_finds_no_problem(shards: ShardSet) -> None:
     for site in shards.sites:
         report = site.run(*shards.tool("redis-cli", "--cluster", "check", f"127.0.0.1:{PORTS[0]}"))

@@ -4,6 +4,7 @@
 //! `CAUSEWAY_PREVIOUS` names the program of the previous version; `tests/run upgrade` builds it from the last commit that
 //! `tests/releases/commits` names. `tests/it/releases.rs` opens the data of all releases.
 
+mod commands;
 mod databases;
 mod defaults;
 mod going_back;

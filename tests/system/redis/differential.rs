@@ -1,6 +1,8 @@
-//! A node and a real Redis 7.2 get the same bytes, and must give the same replies.
+//! A node and a real Redis 7.2 get the same bytes, and must give the same replies. [`current`] has the commands of later releases.
 
 mod connections;
+mod current;
+mod dumps;
 mod full_disk;
 mod geo;
 mod hyperloglogs;
@@ -101,6 +103,8 @@ fn normalized(command: &str, reply: &Value) -> Value {
         "hrandfield" | "srandmember" | "zrandmember" | "randomkey" | "time" | "role" | "hello" | "command" | "info" => {
             shape(reply)
         }
+        // The payloads differ.
+        "dump" => shape(reply),
         // Redis has no replicas.
         "waitaof" => shape(reply),
         "wait" if reply.as_u64().is_some_and(|peers| peers <= 2) => shape(reply),
@@ -158,14 +162,14 @@ async fn random_commands_get_the_replies_of_redis() {
     let servers = Servers::start().await;
     let succeeded = compare_random_commands(COMMANDS, |_| {}, || servers.clients());
     let all: BTreeSet<String> = serde_json::from_value(servers.node.client().call("COMMAND LIST")).unwrap();
-    // Redis refuses the commands of Redis Cluster, too, and lacks `SENTINEL`. Subscriptions, scripts, geo, `MONITOR` and
+    // Redis refuses the commands of Redis Cluster, too, and lacks `SENTINEL`. Subscriptions, scripts, geo, dumps, `MONITOR` and
     // `SLOWLOG` have tests of their own.
     let missing = all
         .difference(&succeeded)
         .filter(|name| !name.ends_with("subscribe") && !name.starts_with("eval") && *name != "script")
-        .filter(|name| !name.starts_with("geo"));
-    let expected = ["asking", "cluster", "latency", "monitor", "readonly", "readwrite", "sentinel", "slowlog"];
-    assert_eq!(Vec::from_iter(missing), expected);
+        .filter(|name| !name.starts_with("geo") && !current::COMMANDS.contains(&name.as_str()));
+    let expected = "asking cluster dump latency monitor readonly readwrite restore sentinel slowlog";
+    assert_eq!(Vec::from_iter(missing.cloned()).join(" "), expected);
 }
 
 #[tokio::test]

@@ -9,6 +9,7 @@ mod changed_runs;
 mod collection_draft;
 mod counter;
 mod draft;
+mod dump;
 mod elements;
 mod fill;
 mod key_version;
@@ -28,6 +29,7 @@ mod ties;
 mod walk;
 
 pub use draft::{Item, Outline};
+pub use dump::{DumpItem, InvalidDump};
 pub use key_version::KeyVersion;
 pub use keyspace::{Keyspace, Lookups};
 pub use limits::{Interruption, KeyspaceError, KeyspaceLimits, Limit, OpSettings};

@@ -15,7 +15,7 @@ use super::groups::create_consumer;
 use super::{exists, group_of_key, no_group, parse_id, records_per_op, take_count};
 use crate::clients::session::{BlockedPop, UnfinishedCommand};
 use crate::commands::{Call, blocking};
-use crate::error::{Result, SYNTAX, coded, error};
+use crate::error::{CommandError, Result, SYNTAX, coded, error};
 use crate::wire::element_list::{Columns, ElementList};
 use crate::wire::reply::{Reply, Resp};
 
@@ -23,8 +23,14 @@ use crate::wire::reply::{Reply, Resp};
 const COUNT_AFTER_WAIT: usize = 1_000;
 const ONLY_WITH_GROUP: &str =
     "The > ID can be specified only when calling XREADGROUP using the GROUP <group> <consumer> option.";
-const ONLY_WITHOUT_GROUP: &str = "The $ ID is meaningless in the context of XREADGROUP: you want to read the history of this \
-    consumer by specifying a proper ID, or use the > ID to get new messages. The $ ID would just return an empty result set.";
+
+fn only_without_group(id: char) -> CommandError {
+    format!(
+        "The {id} ID is meaningless in the context of XREADGROUP: you want to read the history of this consumer by specifying a proper \
+         ID, or use the > ID to get new messages. The {id} ID would just return an empty result set."
+    )
+    .into()
+}
 
 #[derive(Default)]
 struct StreamRead<'a> {
@@ -142,6 +148,10 @@ fn take_last_id(call: &mut Call, key: &str) -> Result<StreamId> {
     exists(call, key)?;
     match call.bytes()? {
         b"$" => Ok(call.keys.stream_state(key)?.last_id),
+        b"+" => match call.keys.outermost_id(key, End::Last)? {
+            Some(last) => Ok(last.predecessor().unwrap_or_default()),
+            None => Ok(call.keys.stream_state(key)?.last_id),
+        },
         b">" => Err(error(ONLY_WITH_GROUP)),
         text => parse_id(text),
     }
@@ -201,7 +211,7 @@ impl StreamRead<'_> {
     fn take_start(&self, call: &mut Call, at: GroupName) -> Result<Option<StreamId>> {
         self.find_group(call, at)?;
         match call.bytes()? {
-            b"$" => Err(error(ONLY_WITHOUT_GROUP)),
+            [id @ (b'$' | b'+')] => Err(only_without_group(char::from(*id))),
             b">" => Ok(None),
             text => Ok(parse_id(text)?.successor()),
         }

@@ -40,7 +40,7 @@ pub(super) const ROWS: &[CommandSpec] = &[
     command(Hashes, "hrandfield", -2, Read, OneKey, |call| random::names(call, Hash, "withvalues"))
         .help("key [count [WITHVALUES]]", "Returns random fields"),
     command(Hashes, "hscan", -3, Read, OneKey, |call| elements::scan(call, Hash))
-        .help("key cursor [MATCH pattern] [COUNT count]", "Returns the next fields").with(&[Walks]),
+        .help("key cursor [MATCH pattern] [COUNT count] [NOVALUES]", "Returns the next fields").with(&[Walks]),
     command(Hashes, "hset", -4, Write, OneKey, hashes::hset).help("key field value [field value ...]", "Writes fields")
         .writing(Hash, NamesAndValues),
     command(Hashes, "hmset", -4, Write, OneKey, |call| hashes::hset(call).map(|_| OK))
@@ -49,6 +49,9 @@ pub(super) const ROWS: &[CommandSpec] = &[
         .help("key field value", "Writes a field if it does not exist").writing(Hash, NamesAndValues),
     command(Hashes, "hdel", -3, Write, OneKey, |call| elements::remove(call, Hash))
         .help("key field [field ...]", "Deletes fields").with(&[AddsNothing]).writing(Hash, AllNames),
+    command(Hashes, "hgetdel", -5, Update, OneKey, hashes::hgetdel)
+        .help("key FIELDS numfields field [field ...]", "Deletes fields, and returns their values").with(&[AddsNothing])
+        .writing(Hash, LastOfEach(1)),
     command(Hashes, "hincrby", 4, Update, OneKey, hashes::hincrby).help("key field amount", "Adds a whole number")
         .writing(Hash, NamesAndValues),
     command(Hashes, "hincrbyfloat", 4, Update, OneKey, hashes::hincrbyfloat)

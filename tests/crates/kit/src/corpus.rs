@@ -5,10 +5,10 @@ use std::path::Path;
 
 use crate::random::Random;
 
-/// Returns the corpus of HyperLogLogs again and again, with up to two changes in each input.
-pub fn damaged_values() -> impl Iterator<Item = Vec<u8>> {
-    let mut random = Random::new(Random::seed("hyperloglog fuzz"));
-    inputs("hyperloglog").into_iter().cycle().map(move |mut value| {
+/// Returns the corpus of a target again and again, with up to two changes in each input.
+pub fn damaged_values(target: &str) -> impl Iterator<Item = Vec<u8>> + use<> {
+    let mut random = Random::new(Random::seed(&format!("{target} fuzz")));
+    inputs(target).into_iter().cycle().map(move |mut value| {
         for _ in 0..random.below(3) {
             let at = random.below(value.len() as u64) as usize;
             match random.below(4) {

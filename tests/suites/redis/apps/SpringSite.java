@@ -1,3 +1,4 @@
+import jakarta.servlet.http.HttpServletRequest;
 import jakarta.servlet.http.HttpSession;
 import java.util.Objects;
 import org.springframework.boot.SpringApplication;
@@ -17,6 +18,12 @@ class SpringSite {
     @GetMapping("/login")
     void logIn(HttpSession session, @RequestParam("user") String user) {
         session.setAttribute("user", user);
+    }
+
+    /** Spring Security gives a session a new id at each log-in. */
+    @GetMapping("/new-id")
+    void changeId(HttpServletRequest request) {
+        request.changeSessionId();
     }
 
     @GetMapping("/logout")

@@ -3,7 +3,9 @@
 import os
 import sys
 
+from redis._parsers.commands import CommandsParser, RequestPolicy
 from redis.cluster import RedisCluster
+from redis.commands.policies import DynamicPolicyResolver
 
 NAME = sys.argv[1]
 # The URL that `causeway init` prints.
@@ -18,6 +20,11 @@ assert pipeline.execute() == [True] * len(keys)
 assert [client.get(key) for key in keys] == keys
 assert client.mget_nonatomic(keys) == keys
 assert set(client.scan_iter(f"{NAME}:*")) == set(keys)
+
+# These commands go to the shards that the tips of `COMMAND` name.
+policies = DynamicPolicyResolver(CommandsParser(client))
+assert policies.resolve("flushall").request_policy == RequestPolicy.ALL_SHARDS
+assert policies.resolve("script load").request_policy == RequestPolicy.ALL_NODES
 
 for tag in ("{a}", "{b}", "{c}"):
     first, second, stream, channel = (f"{tag}{NAME}:{name}" for name in ("first", "second", "stream", "channel"))

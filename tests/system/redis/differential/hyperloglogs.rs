@@ -32,7 +32,7 @@ async fn growing_hyperloglogs_have_the_bytes_and_counts_of_redis() {
 async fn damaged_hyperloglogs_get_the_replies_of_redis() {
     let servers = Servers::start().await;
     let mut clients = servers.clients();
-    for (round, value) in damaged_values().take(500).enumerate() {
+    for (round, value) in damaged_values("hyperloglog").take(500).enumerate() {
         for client in &mut clients {
             assert!(!is_error(&client.ask(&[b"SET", b"h", &value])));
         }

@@ -2,7 +2,7 @@
 
 use causeway_testkit::redis::strings;
 
-use super::Servers;
+use super::{Servers, current};
 
 #[tokio::test]
 #[ignore = "needs redis-server 7.2"]
@@ -10,7 +10,7 @@ async fn getkeys_finds_the_keys_that_redis_finds() {
     let servers = Servers::start().await;
     let [mut node, mut redis] = servers.clients();
     let mut names = strings(&node.call("COMMAND LIST"));
-    names.retain(|name| name != "sentinel");
+    names.retain(|name| name != "sentinel" && !current::COMMANDS.contains(&name.as_str()));
     names.push("unknown".into());
     for name in names {
         let has_subcommands = !redis.call(&format!("COMMAND INFO {name}"))[0][9][0].is_null();

@@ -10,7 +10,8 @@ use causeway_testkit::redis::ordered::OrderedNodes;
 use causeway_testkit::redis::{Client, RealRedis, RedisNode, encode, is_error, next_message, strings};
 use serde_json::{Value, json};
 
-use super::{Servers, agree, name_of};
+use super::current::{REDIS_8, VALKEY_9};
+use super::{agree, name_of};
 
 const FIXTURE: &str = "SET str 10; SET str2 abc; SET ttl v EXAT 9000000000; HSET hash f 1 g 2; SADD set 1 2; SADD set2 2 3; \
     SADD one 1; ZADD zset 1 a 2 b; ZADD zset2 2 b 3 c; RPUSH list 2 1 3; RPUSH list2 x; PFADD hll a; PFCOUNT hll; PFADD hll2 b; \
@@ -44,6 +45,25 @@ impl Example {
 
     fn last(&self) -> &str {
         self.commands.rsplit("; ").next().unwrap()
+    }
+}
+
+/// Redis 7.2, and the servers that have the later commands.
+struct ReferenceServers([RealRedis; 3]);
+
+impl ReferenceServers {
+    async fn start(options: &[&str]) -> Self {
+        let later = |program| RealRedis::start_program(program, options);
+        Self(tokio::join!(RealRedis::start(options), later(REDIS_8), later(VALKEY_9)).into())
+    }
+
+    fn of(&self, example: &Example) -> &RealRedis {
+        let [redis_7, redis_8, valkey_9] = &self.0;
+        match example.marks.chars().last() {
+            Some('8') => redis_8,
+            Some('9') => valkey_9,
+            _ => redis_7,
+        }
     }
 }
 
@@ -129,11 +149,11 @@ async fn every_row_has_the_replies_events_and_invalidations_of_redis_in_each_kin
         ("CAUSEWAY_REDIS_NOTIFY_KEYSPACE_EVENTS", "EAn"),
     ];
     let nodes = OrderedNodes::start(&settings).await;
-    let redis = RealRedis::start(&["--notify-keyspace-events", "EAn"]).await;
+    let servers = ReferenceServers::start(&["--notify-keyspace-events", "EAn"]).await;
     let mut differences = Vec::new();
     for example in Example::comparable() {
         for (database, resp) in [0, 1, 2, 3].into_iter().flat_map(|database| [(database, 2), (database, 3)]) {
-            let ports = [nodes.ports[nodes.followers[0]], redis.port];
+            let ports = [nodes.ports[nodes.followers[0]], servers.of(&example).port];
             let [ours, theirs] = ports.map(|port| observe(port, database, resp, &example));
             if !is_like_redis(&example, &ours, &theirs) {
                 differences.push(format!("{} in {database}, RESP{resp}:\n  {ours:?}\n  {theirs:?}", example.commands));
@@ -148,12 +168,14 @@ async fn every_row_has_the_replies_events_and_invalidations_of_redis_in_each_kin
 #[ignore = "needs redis-server 7.2"]
 async fn every_row_has_the_description_and_the_keys_of_redis() {
     const FLAGS: [&str; 7] = ["write", "readonly", "denyoom", "blocking", "movablekeys", "no_auth", "pubsub"];
-    let servers = Servers::start().await;
-    let [mut node, mut redis] = servers.clients();
+    let (process, servers) = tokio::join!(RedisNode::start(&[]), ReferenceServers::start(&[]));
+    let mut node = process.client();
     assert_eq!(node.call("COMMAND COUNT"), node.call("COMMAND").as_array().unwrap().len());
     let flags = |info: &Value| FLAGS.map(|flag| strings(&info[2]).contains(&format!("+{flag}")).then_some(flag));
+    let tips = |info: &Value| BTreeSet::from_iter(strings(&info[7]));
     let mut differences = Vec::new();
     for example in Example::comparable() {
+        let mut redis = servers.of(&example).client();
         let words = Vec::from_iter(example.last().split(' '));
         let [ours, theirs] = [&mut node, &mut redis].map(|it| it.call(&format!("COMMAND INFO {}", words[0]))[0].take());
         // Redis has the flags of a command with subcommands in these.
@@ -162,8 +184,13 @@ async fn every_row_has_the_description_and_the_keys_of_redis() {
             has_subcommands.then(|| redis.call(&format!("COMMAND INFO {}|{}", words[0], words[1]))[0].take());
         let getkeys = format!("COMMAND GETKEYS {}", example.last());
         let describe = |info: &Value, flags, client: &mut Client| {
-            json!([info[0], info[1], info[3], info[4], info[5], flags, client.pipeline(&getkeys)])
+            json!([info[0], info[1], info[3], info[4], info[5], tips(info), flags, client.pipeline(&getkeys)])
         };
+        for subcommand in ours[9].as_array().unwrap() {
+            let expected = redis.call(&format!("COMMAND INFO {}", subcommand[0].as_str().unwrap()))[0].take();
+            let [found, expected] = [subcommand, &expected].map(|info| json!([info[0], info[1], info[3], tips(info)]));
+            assert_eq!(found, expected);
+        }
         let ours = describe(&ours, flags(&ours), &mut node);
         let theirs = describe(&theirs, flags(of_subcommand.as_ref().unwrap_or(&theirs)), &mut redis);
         differences.extend((ours != theirs).then(|| format!("{ours}\n{theirs}")));

@@ -88,6 +88,20 @@ impl Keyspace<'_> {
         Ok(self.open_lanes(at, group, &self.stream_state(at.key)?)?.iter().map(OpenLane::rest).sum())
     }
 
+    /// Returns the first undelivered entry whose id is not above the group's last id.
+    pub(super) fn first_late_entry(&self, at: GroupName<'_>, group: &ConsumerGroup) -> Result<Option<StreamId>> {
+        let mut open = self.open_lanes(at, group, &self.stream_state(at.key)?)?;
+        let start = open.iter().map(|open| open.next).min();
+        let Some(start) = start.filter(|start| *start <= group.last_id) else { return Ok(None) };
+        for entry in self.entries(at.key, start..=group.last_id, End::First)? {
+            let entry = entry?;
+            if take(&mut open, &entry) {
+                return Ok(Some(StreamId::of_name(&entry.name)));
+            }
+        }
+        Ok(None)
+    }
+
     /// Returns the next undelivered entries by id, and moves the group past them. It does not make them pending.
     pub fn deliver(
         &mut self,

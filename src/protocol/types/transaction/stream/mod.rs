@@ -2,6 +2,7 @@
 //! reads and writes their *notes*: the records with a stream's metadata.
 
 mod delivery;
+mod dump;
 mod entries;
 mod groups;
 mod lag;
