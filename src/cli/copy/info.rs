@@ -62,6 +62,11 @@ impl ServerInfo {
         self.number("server_time_usec").map(|micros| micros / 1_000)
     }
 
+    /// Returns the kind of a Causeway node's database, such as `cache`.
+    pub(super) fn database_kind(&self, database: u64) -> Option<&str> {
+        self.get("causeway_databases")?.split(',').nth(database.try_into().ok()?)
+    }
+
     pub(super) fn is_node(&self) -> bool {
         self.has("server_name", "causeway")
     }

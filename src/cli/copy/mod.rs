@@ -9,6 +9,7 @@ mod clocks;
 mod connection;
 mod follow;
 mod info;
+mod kinds;
 mod login;
 mod nested;
 mod pages;
@@ -61,9 +62,15 @@ pub struct CopyArgs {
     /// Keeps the target current until Ctrl-C or SIGTERM, and then copies what is left
     #[arg(long, conflicts_with = "pattern")]
     follow: bool,
-    /// Follows although the target has keys in these databases, or with this prefix. Deletes those that the source lacks
+    /// Follows although the target has keys in these databases, or with this prefix. Asks before it deletes those that the source lacks
     #[arg(long, requires = "follow")]
     take_over: bool,
+    /// Deletes the keys that only the target has, without asking
+    #[arg(long, requires = "take_over")]
+    delete_surplus: bool,
+    /// Copies between two Causeway clusters although a database is of another kind at the target
+    #[arg(long)]
+    change_kinds: bool,
     /// The memory for the names of changed keys; with more changes, the command compares all keys again [default: 128MiB]
     #[arg(long, value_name = "SIZE", requires = "follow")]
     max_behind: Option<ByteSize>,
@@ -114,6 +121,7 @@ struct CopyJob {
     tls: SharedTls,
     selection: Option<KeySelection>,
     expected_slots: Option<SlotSet>,
+    may_change_kinds: bool,
 }
 
 /// The connections to the source and the target, and what each server reports about itself.
@@ -139,7 +147,7 @@ impl CopyJob {
         let selection = KeySelection::of(copy.prefix.as_ref(), copy.pattern.as_ref())?;
         let ca_file = copy.ca_file.as_deref().filter(|path| !path.is_empty()).map(PathBuf::from);
         let tls = SharedTls { ca_file, identity: identity(copy)?.map(Arc::new) };
-        Ok(Self { from, to, tls, selection, expected_slots: copy.slots.clone() })
+        Ok(Self { from, to, tls, selection, expected_slots: copy.slots.clone(), may_change_kinds: copy.change_kinds })
     }
 
     fn key_pattern(&self) -> Option<Vec<u8>> {
@@ -188,6 +196,7 @@ pub(super) async fn run(copy: &CopyArgs) -> Result<(), CliError> {
         staleness = transfer.wait_for_upstream().await?;
     }
     let databases = source::databases(&mut transfer.source, &source_info, job.from.database).await?;
+    kinds::check(&job, &source_info, &target_info, databases.iter().map(|database| database.index))?;
     let expected: Option<u64> = databases.iter().map(|database| database.keys).sum();
     transfer.progress = Progress::new(expected.filter(|_| key_pattern.is_none() && slots.common == slots.source));
     let plan =

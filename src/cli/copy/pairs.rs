@@ -102,6 +102,8 @@ fn options(job: &CopyJob, arguments: &CopyArgs) -> Result<String, CliError> {
         pattern,
         follow,
         take_over,
+        delete_surplus,
+        change_kinds,
         max_behind,
         from_password_file,
         to_password_file,
@@ -112,7 +114,13 @@ fn options(job: &CopyJob, arguments: &CopyArgs) -> Result<String, CliError> {
         key_file,
     } = arguments;
     let mut text = String::new();
-    for (name, is_set) in [("follow", follow), ("take-over", take_over)] {
+    let flags = [
+        ("follow", follow),
+        ("take-over", take_over),
+        ("delete-surplus", delete_surplus),
+        ("change-kinds", change_kinds),
+    ];
+    for (name, is_set) in flags {
         text.extend(is_set.then(|| format!(" --{name}")));
     }
     text.extend(max_behind.map(|size| format!(" --max-behind={}", size.as_u64())));

@@ -152,9 +152,12 @@ pub(super) async fn check(
     Ok(())
 }
 
+/// The names of all test keys begin with this.
+pub(super) const PROBE_PREFIX: &str = "causeway-copy-";
+
 /// Returns a random test key in one of these slots, so that concurrent copies of other slots never see it.
 pub(super) fn probe_key(slots: &SlotSet) -> String {
-    let mut keys = (fastrand::u128(..u128::MAX / 2)..).map(|number| format!("causeway-copy-{number:032x}"));
+    let mut keys = (fastrand::u128(..u128::MAX / 2)..).map(|number| format!("{PROBE_PREFIX}{number:032x}"));
     keys.find(|key| slots.has_key(key.as_bytes())).expect("a copy has a slot")
 }
 

@@ -116,8 +116,8 @@ fn server(Call { server, keys, .. }: &Call, text: &mut InfoText) {
     text.field("uptime_in_days", uptime / (24 * 60 * 60));
 }
 
-/// Adds the fields from which `causeway copy` learns whether two nodes belong to the same cluster, and whether this node may lack
-/// writes.
+/// Adds the fields from which `causeway copy` learns whether two nodes belong to the same cluster, which kinds of databases they
+/// have, and whether this node may lack writes.
 fn membership(node: &NodeHandle, text: &mut InfoText) {
     let links = &node.view().links;
     let peers = links.iter().zip(node.contacts().peer_boots());
@@ -130,10 +130,26 @@ fn membership(node: &NodeHandle, text: &mut InfoText) {
         "ok"
     };
     text.field("causeway_cluster", &node.members().cluster);
+    text.field(
+        "causeway_databases",
+        Vec::from_iter((0..DATABASES.len()).map(|number| kind_of(node, number))).join(","),
+    );
     text.field("causeway_boot", node.contacts().own_boot());
     text.field("causeway_peers", peers.join(","));
     text.field("causeway_sync", sync);
     text.field("causeway_complete_ms", node.view().horizon.map_or(0, |horizon| horizon.all.0));
+}
+
+fn kind_of(node: &NodeHandle, database: usize) -> &'static str {
+    if node.caches().configured().has(database) {
+        "cache"
+    } else if node.view().named_sessions.has(database) {
+        "session"
+    } else if node.ordering().settings().is_some_and(|ordered| ordered.has(database)) {
+        "ordered"
+    } else {
+        "active-active"
+    }
 }
 
 fn or_unknown(value: Option<impl Display>) -> String {

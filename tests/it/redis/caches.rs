@@ -318,7 +318,7 @@ async fn writes_are_refused_at_once_while_a_peer_is_at_its_disk_reserve() {
 
 #[tokio::test]
 async fn copy_into_a_smaller_cache_says_that_keys_were_evicted() {
-    let source = RedisNode::start(&[]).await;
+    let source = RedisNode::start(&[CACHE]).await;
     let target = RedisNode::start(&SMALL_CACHE).await;
     write(&mut source.client(), 0..10);
     assert!(!copy(source.port, target.port).printed().contains("evicted"));

@@ -1,7 +1,7 @@
 //! `causeway copy` between nodes. tests/system compares copies with a real Redis.
 
 use causeway_testkit::redis::copy::{add_entries, assert_stale, copy, copy_with, linked_cluster, until_info, url};
-use causeway_testkit::redis::{Client, RedisNode, expect_everywhere};
+use causeway_testkit::redis::{ACTIVE_ACTIVE, Client, RedisNode, expect_everywhere};
 use causeway_testkit::{Run, free_ports, until};
 use serde_json::json;
 
@@ -99,8 +99,25 @@ async fn selection_that_matches_no_key_names_its_mistake() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn node_that_lacks_the_writes_of_one_peer_is_incomplete() {
-    let ((cluster, ports), to) = tokio::join!(linked_cluster(), RedisNode::start(&[]));
+    let ((cluster, ports), to) = tokio::join!(linked_cluster(), RedisNode::start(&[ACTIVE_ACTIVE]));
     cluster.isolate(2);
     Client::connect(ports[2]).call("SET far v");
     assert_stale(&copy(ports[0], to.port), 0, "its peers");
+}
+
+#[tokio::test]
+async fn database_changes_its_kind_only_with_the_flag() {
+    let kinds = [("CAUSEWAY_REDIS_ORDERED", "0"), ("CAUSEWAY_REDIS_CACHE", "1"), ("CAUSEWAY_REDIS_SESSIONS", "2")];
+    let (from, to) = tokio::join!(RedisNode::start(&[]), RedisNode::start(&kinds));
+    from.client().call("SET k v");
+    let [all, target] = [url(from.port), url(to.port)];
+    assert!(copy_with(&["--follow", &all, &target]).failed(2).contains("database 1 of TO has the kind cache"));
+    assert!(copy_with(&[&all, &target]).printed().starts_with("copied 1 key"));
+    for (database, kind) in [(1, "cache"), (2, "session"), (3, "active-active")] {
+        let urls = [&*format!("{all}/0"), &format!("{target}/{database}")];
+        let refusal = copy_with(&urls).failed(2);
+        assert!(refusal.contains("the kind ordered") && refusal.contains(&format!("the kind {kind}:")), "{refusal}");
+        assert_eq!(to.client().call(&format!("SELECT {database}; DBSIZE")), 0);
+        assert!(copy_with(&[&urls[..], &["--change-kinds"]].concat()).printed().starts_with("copied 1 key"));
+    }
 }

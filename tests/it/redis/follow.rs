@@ -1,6 +1,8 @@
 //! `causeway copy --follow` between nodes. `tests/system` has it with Redis and Valkey.
 
 use std::fs;
+use std::io::Write;
+use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use causeway_testkit::redis::copy::{
@@ -8,8 +10,8 @@ use causeway_testkit::redis::copy::{
     until_source_is_refused, url,
 };
 use causeway_testkit::redis::ordered::OrderedNodes;
-use causeway_testkit::redis::{Client, RedisNode, assert_same_contents, contents_of, fill};
-use causeway_testkit::{Link, RunningCommand, copy_directory, until};
+use causeway_testkit::redis::{ACTIVE_ACTIVE, BusyClient, Client, RedisNode, assert_same_contents, contents_of, fill};
+use causeway_testkit::{KillOnDrop, Link, RunningCommand, causeway, copy_directory, until};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
@@ -54,7 +56,7 @@ async fn only_followed_keys_are_deleted_and_only_if_handed_over() {
     assert!(copy_with(&["--follow", "--prefix", "cart/*", &urls[0], &urls[1]]).failed(1).contains("wildcards"));
     assert!(copy_with(&["--follow", "--take-over", &(url(from.port) + "/9"), &urls[1]]).failed(2).contains("swapped"));
     assert!(copy_with(&["--follow", &urls[0], &(url(from.port) + "/9")]).failed(2).contains("needs two servers"));
-    let command = follow(&arguments[1..]).await;
+    let command = follow(&[&arguments[1..], &["--delete-surplus"]].concat()).await;
     from.client().call("FLUSHALL; SET cart/0 v; SELECT 1; MSET cart/2 v other v");
     end_following(command).await;
     to.client().expect("KEYS *; SELECT 2; KEYS *", json!([["cart/kept"], "+OK", ["cart/2", "kept"]]));
@@ -117,13 +119,56 @@ async fn keys_that_expire_during_the_last_comparison_do_not_differ() {
     end_following(command).await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn repeated_take_over_destroys_no_write_at_the_target() {
+    let (old, new) = two_nodes().await;
+    old.client().call("SET cart/kept v; SET cart/visits 0");
+    let arguments = ["--follow", "--take-over", "--prefix", "cart/", &url(old.port), &url(new.port)];
+    end_following(follow(&arguments[1..]).await).await;
+    fill(&mut new.client(), "MSET", "cart/new# v", 500);
+    let refusal = copy_with(&arguments).failed(2);
+    assert!(refusal.contains("TO has 500 keys that FROM lacks") && refusal.contains("--delete-surplus"), "{refusal}");
+
+    let deleting = [&arguments[..], &["--delete-surplus"]].concat();
+    let application = BusyClient::start(new.port, "INCR cart/visits");
+    assert!(copy_with(&deleting).failed(2).contains("a client is writing 'cart/visits'"));
+    let visits = application.stop().rounds.to_string();
+    new.client().expect("DBSIZE; GET cart/visits", json!([502, visits]));
+
+    let other = BusyClient::start(new.port, "INCR other");
+    end_following(follow(&deleting[1..]).await).await;
+    other.stop();
+    assert_eq!(new.client().call("KEYS cart/*"), json!(["cart/kept", "cart/visits"]));
+}
+
+#[tokio::test]
+async fn take_over_asks_at_a_terminal() {
+    let (from, to) = two_nodes().await;
+    from.client().call("SET k v");
+    to.client().call("SET surplus v");
+    for (answer, is_confirmed) in [("\n", false), ("y\n", true)] {
+        let program = causeway().get_program().to_str().unwrap().to_owned();
+        let copy = format!("exec '{program}' copy --follow --take-over {} {}", url(from.port), url(to.port));
+        let mut terminal = Command::new("script");
+        terminal.args(["--quiet", "--return", "--command", &copy, "/dev/null"]);
+        let mut command = KillOnDrop(terminal.stdin(Stdio::piped()).stdout(Stdio::null()).spawn().unwrap());
+        command.0.stdin.as_ref().unwrap().write_all(answer.as_bytes()).unwrap();
+        if is_confirmed {
+            let is_replaced = async || (to.client().call("KEYS *") == json!(["k"])).then_some(());
+            until(is_replaced, async || "the key stays".into()).await;
+        } else {
+            assert_eq!((command.0.wait().unwrap().code(), to.client().call("KEYS *")), (Some(2), json!(["surplus"])));
+        }
+    }
+}
+
 #[tokio::test]
 async fn refused_key_and_other_writer_of_the_target_are_named() {
     let from = RedisNode::start(&[]).await;
     let to = RedisNode::start(&[("CAUSEWAY_MAX_VALUE_BYTES", "100")]).await;
     let long = "v".repeat(101);
     from.client().call(&format!("MSET long {long} mended {long}"));
-    let arguments = [&url(from.port), &url(to.port), "--take-over"];
+    let arguments = [&url(from.port), &url(to.port), "--take-over", "--delete-surplus"];
     let mut command = follow(&arguments).await;
     command.until_noted("2 omissions, such as 'long'").await;
     from.client().call("SET mended v");
@@ -144,7 +189,7 @@ async fn refused_key_and_other_writer_of_the_target_are_named() {
 #[tokio::test(flavor = "multi_thread")]
 async fn end_needs_the_peers_of_both_sides() {
     let (cluster, ports) = linked_cluster().await;
-    let single = RedisNode::start(&[]).await;
+    let single = RedisNode::start(&[ACTIVE_ACTIVE]).await;
     let outward = [url(ports[0]) + "/1", url(single.port)];
     let command = follow(&[&outward[0], &outward[1]]).await;
     Client::connect(ports[2]).call("SELECT 1; SET far v");
@@ -170,7 +215,7 @@ async fn keys_move_into_a_default_cluster_and_back() {
     old.client().call("XGROUP CREATE stream g 0; XREADGROUP GROUP g ann COUNT 9 STREAMS stream >");
     nodes.follower().call("SET surplus v");
     for (from, to) in [(old.port, port), (port, old.port)] {
-        let command = follow(&[&url(from), &url(to), "--take-over"]).await;
+        let command = follow(&[&url(from), &url(to), "--take-over", "--delete-surplus"]).await;
         Client::connect(from).call("INCR id; LPOP list; XADD stream * f v");
         end_following(command).await;
         assert_same_contents(&contents_of(to, 0), &contents_of(from, 0));

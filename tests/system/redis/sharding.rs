@@ -83,7 +83,7 @@ async fn one_cluster_becomes_two_shards_then_three_and_goes_back() {
     resize(&[one.port], &two.ports, "--follow").await;
     resize(&two.ports, &three.ports, "--follow").await;
     RoutingClient::connect(&three.ports).call("large", "DEL @");
-    resize(&three.ports, &[one.port], "--follow --take-over").await;
+    resize(&three.ports, &[one.port], "--follow --take-over --delete-surplus").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -92,7 +92,7 @@ async fn redis_cluster_moves_in_and_back() {
     let (redis, set) = tokio::join!(RedisCluster::start(3), ShardSet::start(2, &[]));
     fill_all(&redis.ports);
     resize(&redis.ports, &set.ports, "--follow").await;
-    resize(&set.ports, &redis.ports, "--follow --take-over").await;
+    resize(&set.ports, &redis.ports, "--follow --take-over --delete-surplus").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,5 +1,6 @@
 //! Collects the names of the keys that have changed at the source. The source sends them in *announcements*: the invalidation messages
 //! of `CLIENT TRACKING … BCAST`. An announcement names no database, so the key may have changed in any of them.
+//! Before a [take-over](super::take_over), the target is watched in the same way.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -25,7 +26,7 @@ const NAME_BYTES: usize = 64;
 /// The name of each changed key, and how often the source has announced it.
 pub(super) type ChangedNames = BTreeMap<Vec<u8>, usize>;
 
-pub(super) struct SourceChanges {
+pub(super) struct AnnouncedChanges {
     /// The slots that are copied. Announcements of keys in other slots are ignored.
     slots: SlotSet,
     names: RefCell<ChangedNames>,
@@ -78,7 +79,7 @@ async fn connect_to_same_process(source: &CopySide, info: &ServerInfo) -> Result
     Err(CliError::Failed("the address of FROM leads to several servers: name only the master, or one node".to_owned()))
 }
 
-impl SourceChanges {
+impl AnnouncedChanges {
     pub(super) fn new(max_bytes: u64, slots: SlotSet) -> Self {
         Self {
             slots,

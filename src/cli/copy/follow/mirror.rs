@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::{Duration, Instant};
 
-use super::changes::SourceChanges;
+use super::changes::AnnouncedChanges;
 use super::compare::ask_each;
 use super::database::FollowedDatabase;
 use crate::copy::checks::MASTER_PING_INTERVAL;
@@ -24,7 +24,7 @@ const SEARCH_FACTOR: u32 = 10;
 
 pub(super) struct TargetMirror<'a> {
     pub(super) job: &'a CopyJob,
-    pub(super) changes: &'a SourceChanges,
+    pub(super) changes: &'a AnnouncedChanges,
     pub(super) transfer: Transfer,
     pub(super) source_info: ServerInfo,
     pub(super) target_info: ServerInfo,
@@ -55,7 +55,7 @@ impl<'a> TargetMirror<'a> {
     /// Creates a mirror, which begins with a comparison of all keys. The caller must already have subscribed to the source's changes.
     pub(super) async fn new(
         job: &'a CopyJob,
-        changes: &'a SourceChanges,
+        changes: &'a AnnouncedChanges,
         servers: CopyServers,
     ) -> Result<Self, CliError> {
         let CopyServers { source, target, source_info, target_info, slots, .. } = servers;

@@ -14,24 +14,23 @@ mod compare;
 mod database;
 mod ending;
 mod mirror;
+mod take_over;
 
 use std::cell::Cell;
 use std::time::{Duration, Instant};
 
 use bytesize::ByteSize;
+use causeway_protocol::types::key_name::DATABASES;
 use tokio::time::sleep;
 
-use self::changes::SourceChanges;
+use self::changes::AnnouncedChanges;
 use self::mirror::TargetMirror;
 use super::connection::RedisClient;
-use super::info::ServerInfo;
 use super::progress::REPORT_INTERVAL;
 use super::replication_id::ReplicationIdWatch;
 use super::selection::KeySelection;
-use super::side::CopySide;
-use super::slots::{self, CopySlots, SlotMap, SlotSet};
-use super::transfer::{KeyScan, key_name};
-use super::{CopyArgs, CopyJob, CopyServers, separation, source};
+use super::slots::{self, CopySlots, SlotMap};
+use super::{CopyArgs, CopyJob, CopyServers, kinds, separation, source};
 use crate::failure::CliError;
 use crate::output::{self, counted};
 use crate::stop::StopSignals;
@@ -48,7 +47,9 @@ type EndRequest = Cell<Option<Instant>>;
 pub(super) async fn run(job: &CopyJob, arguments: &CopyArgs) -> Result<(), CliError> {
     let (mut servers, announcements) = open(job, job.connect().await?).await?;
     let slots = servers.slots.clone();
-    check_handed_over(job, &mut servers, arguments.take_over).await?;
+    let databases = job.from.database.map_or(0..DATABASES.len() as u64, |only| only..only + 1);
+    kinds::check(job, &servers.source_info, &servers.target_info, databases)?;
+    take_over::check(job, arguments, &mut servers).await?;
     if job.expected_slots.is_none() {
         slots::mention_other_pairs(&servers.source_map, &slots);
     }
@@ -125,51 +126,6 @@ async fn reopen(
     Ok((servers, announcements))
 }
 
-async fn check_handed_over(job: &CopyJob, servers: &mut CopyServers, takes_over: bool) -> Result<(), CliError> {
-    let named = job.to.database.or(job.from.database);
-    let Some(key) = any_key(job, &mut servers.target, &servers.target_info, named).await? else { return Ok(()) };
-    let remedy = if !takes_over {
-        "name a database or a --prefix that is empty there, or let --take-over delete what FROM lacks"
-    } else if source_has_keys(job, servers).await? {
-        return Ok(());
-    } else if servers.slots.target == servers.slots.common {
-        "FROM has none, so the URLs may be swapped. If they are right, delete the keys of TO first"
-    } else {
-        "FROM has none, so the URLs may be swapped. If they are right, write any key to FROM first"
-    };
-    Err(CliError::Usage(format!("TO has the key {key}: {remedy}")))
-}
-
-/// Whether any key of the source matches `--prefix` or `--pattern`. This searches all slots of the source, not only those that it
-/// shares with the target, because a few shared slots may be empty by chance.
-async fn source_has_keys(job: &CopyJob, servers: &mut CopyServers) -> Result<bool, CliError> {
-    servers.source.copied_slots = SlotSet::all();
-    let key = any_key(job, &mut servers.source, &servers.source_info, job.from.database).await?;
-    servers.source.copied_slots = servers.slots.common.clone();
-    Ok(key.is_some())
-}
-
-/// Returns the name of one key at `side` that `--prefix` or `--pattern` selects, for a message. Returns `None` if there is no such
-/// key.
-async fn any_key(
-    job: &CopyJob,
-    side: &mut CopySide,
-    info: &ServerInfo,
-    named: Option<u64>,
-) -> Result<Option<String>, CliError> {
-    for database in source::databases(side, info, named).await? {
-        side.select(database.index).await?.map_err(CliError::Failed)?;
-        let mut scan = KeyScan::START;
-        while let Some(keys) = scan.next(side, job.key_pattern().as_deref()).await? {
-            if let Some(key) = keys.first() {
-                return Ok(Some(key_name(key, database.index)));
-            }
-            scan.resize(0);
-        }
-    }
-    Ok(None)
-}
-
 /// Copies changes until the user stops the command, or a connection fails. Returns the reasons why the target may lack data.
 async fn follow(
     job: &CopyJob,
@@ -177,7 +133,8 @@ async fn follow(
     (servers, announcements): (CopyServers, RedisClient),
     end: &EndRequest,
 ) -> Result<Vec<String>, CliError> {
-    let changes = SourceChanges::new(arguments.max_behind.unwrap_or(MAX_BEHIND).as_u64(), servers.slots.common.clone());
+    let changes =
+        AnnouncedChanges::new(arguments.max_behind.unwrap_or(MAX_BEHIND).as_u64(), servers.slots.common.clone());
     if servers.source_info.is_replica() {
         output::note(
             "FROM is a replica: the end waits for a ping of its master, and can't see a delay of its link; prefer the master",

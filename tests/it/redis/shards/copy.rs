@@ -49,7 +49,7 @@ async fn following_and_taking_over_leave_the_other_slots_alone() {
 
     set.nodes[0].client().call("DEL b");
     assert!(copy_with(&["--follow", &from, &to]).failed(2).contains("TO has the key"));
-    end_following(follow(&["--take-over", &from, &to]).await).await;
+    end_following(follow(&["--take-over", "--delete-surplus", &from, &to]).await).await;
     whole.client().expect("MGET a b c", json!([["other", null, "later"]]));
 
     // Writes to the other slots don't count as late.
@@ -83,6 +83,6 @@ async fn taking_over_needs_a_key_in_any_slot_of_the_source() {
     assert!(copy_with(&["--follow", "--take-over", &shard, &other]).failed(2).contains("write any key to FROM"));
     whole.client().call("DEL a");
     set.nodes[1].client().call("SET a stale");
-    end_following(follow(&["--take-over", &other, &shard]).await).await;
+    end_following(follow(&["--take-over", "--delete-surplus", &other, &shard]).await).await;
     assert_eq!(set.nodes[1].client().call("DBSIZE"), 0);
 }

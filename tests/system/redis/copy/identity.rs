@@ -6,7 +6,9 @@ use causeway_testkit::redis::copy::{
     assert_stale, copy, end_following, follow, linked_cluster, until_copied, until_following, until_source_is_refused,
     url,
 };
-use causeway_testkit::redis::{Client, RealRedis, RedisNode, assert_same_contents, clients, contents_of, fill};
+use causeway_testkit::redis::{
+    ACTIVE_ACTIVE, Client, RealRedis, RedisNode, assert_same_contents, clients, contents_of, fill,
+};
 use causeway_testkit::{Clocks, Link, RunningCommand, until};
 
 use super::servers::{FREQUENT_PINGS, ReplicatedRedis, RoundRobin};
@@ -186,7 +188,7 @@ async fn address_of_a_master_and_a_late_replica_is_followed_only_at_the_master()
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs haproxy"]
 async fn address_of_several_nodes_is_followed() {
-    let ((_cluster, ports), to) = tokio::join!(linked_cluster(), RedisNode::start(&[]));
+    let ((_cluster, ports), to) = tokio::join!(linked_cluster(), RedisNode::start(&[ACTIVE_ACTIVE]));
     let address = RoundRobin::start([ports[0], ports[1]]).await;
     let command = follow(&[&url(address.port), &url(to.port)]).await;
     Client::connect(ports[1]).call("SET k v");
@@ -247,7 +249,7 @@ async fn keys_that_expire_by_a_wrong_clock_of_the_target_are_named() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "runs four nodes"]
 async fn failover_of_a_node_is_followed() {
-    let ((mut cluster, ports), to) = tokio::join!(linked_cluster(), RedisNode::start(&[]));
+    let ((mut cluster, ports), to) = tokio::join!(linked_cluster(), RedisNode::start(&[ACTIVE_ACTIVE]));
     Client::connect(ports[0]).call("SET before v; WAIT 2 0");
     let address = Link::to(ports[0]).await;
     let command = follow(&[&url(address.port), &url(to.port)]).await;
