@@ -120,7 +120,8 @@ async fn foreign_damaged_and_forged_payloads_change_nothing() {
         assert_error(&restore(&mut client, "k", payload), "causeway copy");
     }
     let [field, member] = [&hash, &set].map(|payload| &payload[1..payload.len() - 4]);
-    for items in [&[][..], &[field, member], &[field, field], &[field, b"\xff"]] {
+    let with_indefinite_array = b"\x82\x00\x82\x41v\x9f\xff";
+    for items in [&[][..], &[field, member], &[field, field], &[field, b"\xff"], &[with_indefinite_array]] {
         assert_error(&restore(&mut client, "k", &sealed(&items.concat())), "Bad data format");
     }
     assert_eq!(client.call("GET k"), "kept");
