@@ -135,6 +135,10 @@ async fn repeated_take_over_destroys_no_write_at_the_target() {
     let visits = application.stop().rounds.to_string();
     new.client().expect("DBSIZE; GET cart/visits", json!([502, visits]));
 
+    let worker = BusyClient::start(new.port, "RPUSH cart/jobs job; WAIT 0 0; LPOP cart/jobs");
+    assert!(copy_with(&deleting).failed(2).contains("a client is writing 'cart/jobs'"));
+    worker.stop();
+
     let other = BusyClient::start(new.port, "INCR other");
     end_following(follow(&deleting[1..]).await).await;
     other.stop();

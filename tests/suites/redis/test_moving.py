@@ -19,6 +19,8 @@ def documented_copies(source: int, target: int) -> list[list[str]]:
     """Returns the `causeway copy` commands of the section "Moving in", for these ports."""
     section = (ROOT / "docs/redis/moving.md").read_text().split("\n## Moving in\n")[1].split("\n## ")[0]
     section = section.replace(":6379", f":{source}").replace(":6390", f":{target}")
+    # No terminal can confirm the deletes.
+    section = section.replace("--take-over redis", "--take-over --delete-surplus redis")
     return [[binary(), *shlex.split(line)] for line in re.findall(r"^ *causeway (copy .*)", section, re.MULTILINE)]
 
 

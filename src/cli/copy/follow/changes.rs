@@ -37,24 +37,22 @@ pub(super) struct AnnouncedChanges {
     answered: Notify,
 }
 
-/// Returns a connection on which the source announces the changed keys that begin with `prefix`.
+/// Returns a connection on which the source announces the changed keys that begin with `prefix`. The inner error says why the server
+/// refuses that.
 pub(super) async fn subscribe(
     source: &CopySide,
     info: &ServerInfo,
     prefix: Option<&[u8]>,
-) -> Result<RedisClient, CliError> {
+) -> Result<Result<RedisClient, String>, CliError> {
     let mut client = connect_to_same_process(source, info).await?;
     let mut tracking: Vec<&[u8]> = vec![b"CLIENT", b"TRACKING", b"ON", b"BCAST"];
     tracking.extend(prefix.into_iter().flat_map(|prefix| [b"PREFIX", prefix]));
     for command in [&[&b"PING"[..]][..], &[b"HELLO", b"3"], &tracking] {
         if let Err(why) = client.probe(command).await.unwrap_or_else(|closed| Err(closed.to_string())) {
-            return Err(CliError::Failed(format!(
-                "FROM can't announce changes, for which it needs PING, HELLO 3 and CLIENT TRACKING: {why}. Allow these, or stop its writers \
-                 and copy without --follow"
-            )));
+            return Ok(Err(why));
         }
     }
-    Ok(client)
+    Ok(Ok(client))
 }
 
 /// Opens another connection to the server process that has sent `info`. A load balancer may route each connection to a different
@@ -76,7 +74,10 @@ async fn connect_to_same_process(source: &CopySide, info: &ServerInfo) -> Result
         }
         strays.push(client);
     }
-    Err(CliError::Failed("the address of FROM leads to several servers: name only the master, or one node".to_owned()))
+    Err(CliError::Failed(format!(
+        "the address of {} leads to several servers: name only the master, or one node",
+        source.name()
+    )))
 }
 
 impl AnnouncedChanges {

@@ -26,9 +26,11 @@ use tokio::time::sleep;
 use self::changes::AnnouncedChanges;
 use self::mirror::TargetMirror;
 use super::connection::RedisClient;
+use super::info::ServerInfo;
 use super::progress::REPORT_INTERVAL;
 use super::replication_id::ReplicationIdWatch;
 use super::selection::KeySelection;
+use super::side::CopySide;
 use super::slots::{self, CopySlots, SlotMap};
 use super::{CopyArgs, CopyJob, CopyServers, kinds, separation, source};
 use crate::failure::CliError;
@@ -45,7 +47,8 @@ const RECONNECT_PAUSE: Duration = Duration::from_secs(2);
 type EndRequest = Cell<Option<Instant>>;
 
 pub(super) async fn run(job: &CopyJob, arguments: &CopyArgs) -> Result<(), CliError> {
-    let (mut servers, announcements) = open(job, job.connect().await?).await?;
+    // Nobody would read the announcements during a question to the user, and the source would have to buffer them.
+    let (mut servers, _) = open(job, job.connect().await?).await?;
     let slots = servers.slots.clone();
     let databases = job.from.database.map_or(0..DATABASES.len() as u64, |only| only..only + 1);
     kinds::check(job, &servers.source_info, &servers.target_info, databases)?;
@@ -61,6 +64,7 @@ pub(super) async fn run(job: &CopyJob, arguments: &CopyArgs) -> Result<(), CliEr
     if servers.target_info.is_node() && !servers.source_info.is_node() {
         source::warn_of_differences(&mut servers.source, &servers.source_info, &mut servers.target).await?;
     }
+    let announcements = subscribe(job, &servers.source, &servers.source_info).await?;
     let end = EndRequest::default();
     let mut signals = StopSignals::new()?;
     let two_signals = async {
@@ -93,7 +97,7 @@ async fn open(job: &CopyJob, mut servers: CopyServers) -> Result<(CopyServers, R
         return Err(CliError::Usage("--follow must know the slots of FROM and TO: allow CLUSTER NODES".to_owned()));
     }
     slots.require_common(job.expected_slots.as_ref())?;
-    let announcements = changes::subscribe(source, source_info, job.selection.as_ref().map(KeySelection::text)).await?;
+    let announcements = subscribe(job, source, source_info).await?;
     let database = job.from.database.unwrap_or(0);
     source.require_database(database).await?;
     target.require_database(job.to.database.unwrap_or(database)).await?;
@@ -108,6 +112,15 @@ async fn open(job: &CopyJob, mut servers: CopyServers) -> Result<(CopyServers, R
         Some(why) => Err(CliError::Failed(format!("FROM may lack writes: {why}"))),
         None => Ok((servers, announcements)),
     }
+}
+
+async fn subscribe(job: &CopyJob, source: &CopySide, info: &ServerInfo) -> Result<RedisClient, CliError> {
+    changes::subscribe(source, info, job.selection.as_ref().map(KeySelection::text)).await?.map_err(|why| {
+        CliError::Failed(format!(
+            "FROM can't announce changes, for which it needs PING, HELLO 3 and CLIENT TRACKING: {why}. Allow these, or stop its writers \
+             and copy without --follow"
+        ))
+    })
 }
 
 /// Like [`open`], for a reconnect. The source must still have the data that the command has seen there, and both sides must still

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use tokio::time::sleep;
 
 use super::MAX_BEHIND;
-use super::changes::{self, AnnouncedChanges};
+use super::changes::{self, AnnouncedChanges, ChangedNames};
 use super::compare::ask_each;
 use crate::copy::info::ServerInfo;
 use crate::copy::progress::REPORT_INTERVAL;
@@ -18,10 +18,12 @@ use crate::copy::slots::SlotSet;
 use crate::copy::transfer::{KeyScan, MAX_SCAN_COUNT, key_name};
 use crate::copy::{CopyArgs, CopyJob, CopyServers, source};
 use crate::failure::CliError;
-use crate::output::{self, counted};
+use crate::output::{self, counted, escaped_bytes};
 
-/// The target is watched for writes while its keys are counted, and for at least this long.
-const WATCH_TIME: Duration = Duration::from_secs(1);
+/// How long the target is watched for writes.
+const WATCH_TIME: Duration = Duration::from_secs(2);
+/// A flush of any database spoils a watch, and so can a burst of writes by the copies of other slots.
+const WATCH_ATTEMPTS: usize = 5;
 
 /// The keys that only the target has.
 #[derive(Default)]
@@ -37,7 +39,8 @@ pub(super) async fn check(job: &CopyJob, arguments: &CopyArgs, servers: &mut Cop
     let remedy = if !arguments.take_over {
         "name a database or a --prefix that is empty there, or let --take-over delete what FROM lacks"
     } else if source_has_keys(job, servers).await? {
-        return confirm(count_while_watching(job, servers).await?, arguments.delete_surplus);
+        confirm(count_surplus(job, servers).await?, arguments.delete_surplus)?;
+        return check_quiet(job, servers).await;
     } else if servers.slots.target == servers.slots.common {
         "FROM has none, so the URLs may be swapped. If they are right, delete the keys of TO first"
     } else {
@@ -50,44 +53,57 @@ fn target_database(job: &CopyJob) -> Option<u64> {
     job.to.database.or(job.from.database)
 }
 
-/// Counts the surplus keys. Fails if a client writes one of the copied keys at the target meanwhile.
-async fn count_while_watching(job: &CopyJob, servers: &mut CopyServers) -> Result<SurplusKeys, CliError> {
+/// Fails if a client writes one of the copied keys at the target.
+async fn check_quiet(job: &CopyJob, servers: &mut CopyServers) -> Result<(), CliError> {
     let prefix = job.selection.as_ref().map(KeySelection::text);
-    let Ok(announcements) = changes::subscribe(&servers.target, &servers.target_info, prefix).await else {
-        output::note("TO can't announce changes, so the command can't check that no client writes there");
-        return count_surplus(job, servers).await;
-    };
-    let changes = AnnouncedChanges::new(MAX_BEHIND.as_u64(), servers.slots.common.clone());
-    let counting = async {
-        let (surplus, ()) = tokio::join!(count_surplus(job, servers), sleep(WATCH_TIME));
-        changes.catch_up().await;
-        surplus
-    };
-    let surplus = tokio::select! {
-        Err(_) = changes.listen(announcements) => Err(CliError::Failed("TO has stopped announcing changes".to_owned())),
-        surplus = counting => surplus,
-    }?;
-    match written_key(job, servers, &changes).await? {
-        None => Ok(surplus),
-        Some(key) => Err(CliError::Usage(format!(
-            "a client is writing {key} at TO: if the applications have switched to TO, a copy would destroy their data. Otherwise stop \
-             that client"
-        ))),
+    for _ in 0..WATCH_ATTEMPTS {
+        let announcements = match changes::subscribe(&servers.target, &servers.target_info, prefix).await? {
+            Ok(announcements) => announcements,
+            Err(why) => {
+                output::note(format_args!(
+                    "TO can't announce changes, so the command can't check that no client writes there: {why}"
+                ));
+                return Ok(());
+            }
+        };
+        let changes = AnnouncedChanges::new(MAX_BEHIND.as_u64(), servers.slots.common.clone());
+        tokio::select! {
+            Err(_) = changes.listen(announcements) => return Err(CliError::Failed("TO has stopped announcing changes".to_owned())),
+            () = async { sleep(WATCH_TIME).await; changes.catch_up().await } => {}
+        }
+        if let Some(key) = written_key(job, servers, changes.take()).await? {
+            return Err(CliError::Usage(format!(
+                "a client is writing {key} at TO: if the applications have switched to TO, a copy would destroy their data. Otherwise \
+                 stop that client"
+            )));
+        }
+        if changes.take_loss().is_none() {
+            return Ok(());
+        }
     }
+    Err(CliError::Failed(
+        "can't check that no client writes to TO: it keeps being flushed, or losing track of its changes".to_owned(),
+    ))
 }
 
-/// Returns a description of a key that a client has written at the target. A server also announces keys that expire, and keys of other
-/// databases. So a key counts only if it exists in a copied database.
+/// Returns a description of a key that a client has written at the target.
+///
+/// A server also announces a key that expires, once, and the keys of databases that are not copied. So a name counts if the key exists
+/// in a copied database. If all databases are copied, it also counts if it was announced more often than expiries can explain.
 async fn written_key(
     job: &CopyJob,
     servers: &mut CopyServers,
-    changes: &AnnouncedChanges,
+    mut names: ChangedNames,
 ) -> Result<Option<String>, CliError> {
-    if changes.take_loss().is_some() {
-        return Ok(Some("many keys".to_owned()));
+    names.retain(|name, _| !name.starts_with(PROBE_PREFIX.as_bytes()));
+    let databases = source::databases(&mut servers.target, &servers.target_info, target_database(job)).await?;
+    if target_database(job).is_none()
+        && let Some((name, _)) = names.iter().find(|(_, count)| **count > databases.len().max(1))
+    {
+        return Ok(Some(format!("'{}'", escaped_bytes(name))));
     }
-    let names = Vec::from_iter(changes.take().into_keys().filter(|name| !name.starts_with(PROBE_PREFIX.as_bytes())));
-    for database in source::databases(&mut servers.target, &servers.target_info, target_database(job)).await? {
+    let names = Vec::from_iter(names.into_keys());
+    for database in databases {
         servers.target.require_database(database.index).await?;
         for names in names.chunks(MAX_SCAN_COUNT) {
             if let Some(index) = exist(&mut servers.target, names).await?.iter().position(|exists| *exists) {
@@ -135,7 +151,7 @@ fn confirm(SurplusKeys { count, example }: SurplusKeys, is_allowed: bool) -> Res
     let Some(example) = example else { return Ok(()) };
     let found = format!("TO has {} that FROM lacks, such as {example}", counted(count, "key"));
     if is_allowed {
-        output::note(format_args!("{found}; deleting these"));
+        output::note(format_args!("{found}; the copy will delete these"));
         return Ok(());
     }
     if io::stdin().is_terminal() {

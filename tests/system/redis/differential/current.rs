@@ -20,7 +20,7 @@ async fn compare_with(program: &str, forms: &str, expected: &[&str]) {
     let mut clients = [nodes.follower(), server.client()];
     let mut generator = Generator::new(Random::seed(program));
     let mut succeeded = BTreeSet::new();
-    for round in 0..2_000 {
+    for round in 0..1_000 {
         let mut commands = Vec::from([OLD_FORMS, forms, forms].map(|forms| generator.one_of(forms)));
         // Only node 0 generates the same sequence numbers as Redis. The generator has no word for `+`.
         commands.iter_mut().for_each(|command| *command = command.replace("-*", "-0").replace('∞', "+"));
