@@ -131,12 +131,16 @@ async fn repeated_take_over_destroys_no_write_at_the_target() {
 
     let deleting = [&arguments[..], &["--delete-surplus"]].concat();
     let application = BusyClient::start(new.port, "INCR cart/visits");
-    assert!(copy_with(&deleting).failed(2).contains("a client is writing 'cart/visits'"));
+    let expect_refusal_for = |key: &str| {
+        let run = copy_with(&deleting);
+        assert!(run.code == Some(2) && run.err.contains(&format!("a client is writing '{key}'")), "{run:?}");
+    };
+    expect_refusal_for("cart/visits");
     let visits = application.stop().rounds.to_string();
     new.client().expect("DBSIZE; GET cart/visits", json!([502, visits]));
 
     let worker = BusyClient::start(new.port, "RPUSH cart/jobs job; WAIT 0 0; LPOP cart/jobs");
-    assert!(copy_with(&deleting).failed(2).contains("a client is writing 'cart/jobs'"));
+    expect_refusal_for("cart/jobs");
     worker.stop();
 
     let other = BusyClient::start(new.port, "INCR other");

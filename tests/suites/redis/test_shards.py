@@ -240,13 +240,13 @@ def test_spring_session_changes_ids_across_shards(shards: ShardSet, tmp_path: Pa
         "spring.data.redis.ssl.bundle": "shards",
         "spring.ssl.bundle.pem.shards.truststore.certificate": shards.directory / "ca.pem",
     }
-    java = ["java", "-XX:TieredStopAtLevel=1", "--class-path", java_class_path(), APPS / "SpringSite.java"]
+    java = ["java", "-XX:TieredStopAtLevel=1", "--class-path", java_class_path(), f"{APPS}/SpringSite.java"]
     with site.running(*java, *(f"--{name}={value}" for name, value in settings.items())):
         until(lambda: site.attempt("curl", "-fsS", "http://127.0.0.1:8080/page").stdout or None)
         for user in map(str, range(6)):
-            curl = ["curl", "-fsS", "--cookie", tmp_path / user, "--cookie-jar", tmp_path / user]
-            pages = [site.run(*curl, f"http://127.0.0.1:8080/{path}") for path in (f"login?user={user}", "new-id", "page")]
-            assert pages == ["", "", user]
+            curl = ["curl", "-fsS", "--cookie", f"{tmp_path}/{user}", "--cookie-jar", f"{tmp_path}/{user}"]
+            paths = (f"login?user={user}", "new-id", "page")
+            assert [site.run(*curl, f"http://127.0.0.1:8080/{path}") for path in paths] == ["", "", user]
 
 
 def test_cluster_check_finds_no_problem(shards: ShardSet) -> None:

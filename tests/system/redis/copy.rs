@@ -215,9 +215,9 @@ async fn missing_commands_and_eviction_are_named() {
     let (redis, node) = (RealRedis::start(&["--maxmemory-policy", "allkeys-lru"]).await, RedisNode::start(&[]).await);
     redis.client().call("SETBIT flags 7 1; LASTSAVE; CLIENT ID");
     copy(redis.port, node.port).printed();
-    redis.client().call("GEOADD places 13 52 Berlin; DUMP places; FUNCTION LIST; CONFIG SET maxmemory 1gb");
+    redis.client().call("GEOADD places 13 52 Berlin; LCS a b; FUNCTION LIST; CONFIG SET maxmemory 1gb");
     let run = copy(redis.port, node.port);
-    assert!(run.err.contains("a node lacks: DUMP, FUNCTION\n"), "{run:?}");
+    assert!(run.err.contains("a node lacks: FUNCTION, LCS\n"), "{run:?}");
     assert!(run.err.contains("evicts keys (allkeys-lru)") && run.code == Some(0), "{run:?}");
     assert!(run.err.contains("CAUSEWAY_REDIS_CACHE"), "{run:?}");
     node.client().expect("GETBIT flags 7; ZCARD places", json!([1, 1]));
