@@ -274,8 +274,8 @@ fn packed_collection_follows_the_writes_of_two_nodes() {
                 0 => node.finish_gc_passes(),
                 1 => other.push_to(&mut node),
                 2 => std::mem::swap(&mut node, &mut other),
-                3 | 4 => _ = node.transact(|keys| _ = keys.delete(KEY).unwrap()),
-                5 => _ = node.transact(|keys| _ = keys.remove_element(KEY, kind, &names[0]).unwrap()),
+                3 | 4 => node.transact(|keys| _ = keys.delete(KEY).unwrap()),
+                5 => node.transact(|keys| _ = keys.remove_element(KEY, kind, &names[0]).unwrap()),
                 _ => {
                     let elements = names.iter().map(|name| (&name[..], &value[..]));
                     node.transact(|keys| _ = keys.put_elements(KEY, kind, elements).unwrap());
