@@ -170,7 +170,11 @@ impl Generator {
 
     fn command(&mut self, forms: &str) -> String {
         let form = self.choose(forms, ',');
-        let command = self.expand(form);
+        let mut command = self.expand(form);
+        if form.contains("xread") {
+            // Redis 7.2 lacks the id `+`.
+            command = command.replace(" +", " -");
+        }
         match self.random.below(40) {
             // Another number of words could leave different members on the two servers.
             _ if form.contains("spop") || form.contains("urn") => command,
