@@ -50,7 +50,7 @@ need_current_servers() { # the servers with the commands that came after Redis 7
   mkdir -p "$target/tools"
   for server in redis-server=8.8.0 valkey-server=9.1.0; do
     install_conda_package "${server%=*}" "${server#*=}" || continue
-    ln -sf "$target/conda/${server/=/-}/bin/${server%=*}" "$target/tools/$(tr = - <<<"${server%%.*}")"
+    ln -sf "$target/conda/${server/=/-}/bin/${server%=*}" "$target/tools/$(tr '=' - <<<"${server%%.*}")"
   done
 }
 

@@ -95,7 +95,7 @@ pub(crate) const TYPES_BUGS: &[Bug] = &[
     bug("pushes-of-an-op-interleave", LIST).replace("«other.op_id != self.op_id»", "true"),
     bug("insert-ignores-the-next-element", LIST).replace("«low == high»", "false"),
     bug("lists-of-an-op-share-positions", LIST).replace(
-        "«self.next_level(end)».beyond",
+        "«self.next_level(end)».beyond(outermost.as_ref(), end);\n        self.put_at",
         "{
             let earlier = self.positions;
             if let super::draft::Edit::Nothing = self.edit_of(key) {
