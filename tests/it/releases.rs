@@ -11,7 +11,7 @@ use std::process::Command;
 
 use causeway_testkit::redis::ordered::{MAJORITY, until_primary_among};
 use causeway_testkit::redis::{Client, RedisNode, cluster_with, expect_everywhere, fill, with_all};
-use causeway_testkit::{Api, Cluster, Launch, send_ok, succeed, tree, until};
+use causeway_testkit::{Api, Cluster, Launch, WORK_TIMEOUT, send_ok, succeed, tree, until, until_within};
 use lsm_tree::{AbstractTree, CompressionType, Config};
 use reqwest::Method;
 use serde_json::json;
@@ -149,7 +149,7 @@ async fn check_compression(release: Release, fixture: &TempDir) {
         compact().await;
         (node.process.times_logged("releases before 0.9.0 can't open it") > 0).then_some(())
     };
-    until(has_new_format, async || node.process.log()).await;
+    until_within(WORK_TIMEOUT, has_new_format, async || node.process.log()).await;
     compact().await;
     assert!(node.process.terminate().await.success());
 

@@ -9,7 +9,7 @@ use crate::api::{Api, until_equal};
 use crate::command::run;
 use crate::link::Link;
 use crate::process::{Launch, Process};
-use crate::{free_ports, until, until_done};
+use crate::{WORK_TIMEOUT, free_ports, until_done, until_within};
 
 pub struct Cluster {
     pub nodes: Vec<Process>,
@@ -135,16 +135,17 @@ impl Cluster {
 
     /// Waits until all nodes have the same ops, and checks that they store the same data.
     pub async fn until_converged(&self) {
-        // A fingerprint reads all data, so one early round of them could take all the time of the wait.
-        self.until_equal(0).await;
+        // The nodes may still write ops of their own, such as those that end a large delete. That takes as long as the machine needs.
         let fingerprints = async || {
+            // A fingerprint reads all data, and would slow that work down.
+            self.until_equal(0).await;
             let mut all = Vec::new();
             for node in &self.nodes {
                 all.push(node.api.get("/fingerprint").await.json());
             }
             all.iter().all(|one| one["vector"] == all[0]["vector"]).then_some(all)
         };
-        let all = until(fingerprints, async || "the nodes keep getting ops".to_owned()).await;
+        let all = until_within(WORK_TIMEOUT, fingerprints, async || "the nodes keep getting ops".to_owned()).await;
         assert!(
             all.iter().all(|one| one["fingerprint"].is_string() && one["fingerprint"] == all[0]["fingerprint"]),
             "{all:?}"
