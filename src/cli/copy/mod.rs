@@ -7,6 +7,7 @@ mod address;
 mod checks;
 mod clocks;
 mod connection;
+mod field_expiries;
 mod follow;
 mod info;
 mod kinds;
@@ -230,7 +231,7 @@ fn refuse_sentinel(argument: &str, info: &ServerInfo) -> Result<(), CliError> {
 
 async fn copy_databases(transfer: &mut Transfer, databases: Vec<Database>, plan: CopyPlan) -> Result<(), CliError> {
     let mut has_checked = false;
-    for Database { index, keys, with_field_expiry } in databases {
+    for Database { index, keys, has_field_expiries } in databases {
         if let Err(why) = transfer.select(index, plan.target_database.unwrap_or(index)).await? {
             let size = keys.map(|keys| format!(" with {}", counted(keys, "key"))).unwrap_or_default();
             transfer.progress.leave_out(&format!("database {index}{size}"), &why)?;
@@ -240,13 +241,10 @@ async fn copy_databases(transfer: &mut Transfer, databases: Vec<Database>, plan:
             separation::check(plan.relation, &mut transfer.source, &mut transfer.target, plan.target_is_node).await?;
         }
         let evicted_before = ServerInfo::of(&mut transfer.target).await?.evicted_keys();
-        transfer.copy_database(plan.key_pattern.as_deref()).await?;
+        transfer.copy_database(plan.key_pattern.as_deref(), has_field_expiries).await?;
         if let Some(before) = evicted_before {
             let after = ServerInfo::of(&mut transfer.target).await?.evicted_keys();
             transfer.progress.count_evicted(after.unwrap_or(0).saturating_sub(before));
-        }
-        if let Some((what, why)) = source::field_expiries(index, with_field_expiry) {
-            transfer.progress.leave_out(&what, &why)?;
         }
     }
     Ok(())

@@ -7,7 +7,7 @@ use super::info::{ServerInfo, pairs};
 use super::pages::number;
 use super::side::CopySide;
 use crate::failure::CliError;
-use crate::output::{self, counted};
+use crate::output;
 
 /// A database number that is too high for any Redis. A server that accepts it ignores database numbers.
 const NO_DATABASE: u64 = i32::MAX as u64;
@@ -22,8 +22,8 @@ pub(super) struct Database {
     pub(super) index: u64,
     /// The number of keys; `None` if the source does not report it.
     pub(super) keys: Option<u64>,
-    /// How many hashes have fields with an expiry of their own.
-    pub(super) with_field_expiry: u64,
+    /// Whether any hash has a field with an expiry of its own.
+    pub(super) has_field_expiries: bool,
 }
 
 /// Returns the server's non-empty databases. If the URL names a database (`named`), only that one is considered. The server is
@@ -59,21 +59,14 @@ pub(super) async fn databases(
     Ok(found)
 }
 
-/// The copy drops the expiries of single hash fields. `hashes` is the number of hashes that have such fields. Unless it is 0,
-/// returns the two texts with which the copy reports this omission: what is missing, and what was copied instead.
-pub(super) fn field_expiries(database: u64, hashes: u64) -> Option<(String, String)> {
-    let what = format!("the expiries of single fields in database {database}");
-    (hashes > 0).then(|| (what, format!("copied {} without them", counted(hashes, "key"))))
-}
-
 /// Returns the databases that `INFO` lists, in lines such as `db0:keys=7,expires=0,avg_ttl=0`.
 pub(super) fn listed(info: &ServerInfo) -> Vec<Database> {
     let database = |(name, value): (&str, &str)| {
         let index = name.strip_prefix("db")?.parse().ok()?;
         let count = |wanted: &str| pairs(value).find(|(name, _)| *name == wanted)?.1.parse::<u64>().ok();
         // Redis calls this count `subexpiry`, and Valkey calls it `keys_with_volatile_items`.
-        let with_field_expiry = count("subexpiry").or_else(|| count("keys_with_volatile_items")).unwrap_or(0);
-        Some(Database { index, keys: Some(count("keys")?), with_field_expiry })
+        let has_field_expiries = count("subexpiry").or_else(|| count("keys_with_volatile_items")) > Some(0);
+        Some(Database { index, keys: Some(count("keys")?), has_field_expiries })
     };
     info.fields().filter_map(database).collect()
 }
@@ -93,7 +86,7 @@ async fn inspect(source: &mut CopySide, index: u64) -> Result<Option<Database>, 
     source.require_database(index).await?;
     let keys = source.try_command(&[b"DBSIZE"]).await?.ok().and_then(|reply| number(&reply.concat()));
     let is_empty = keys.unwrap_or(0) == 0 && first_page(source).await? == [b"0"];
-    Ok((!is_empty).then_some(Database { index, keys, with_field_expiry: 0 }))
+    Ok((!is_empty).then_some(Database { index, keys, has_field_expiries: false }))
 }
 
 async fn first_page(source: &mut CopySide) -> Result<Vec<Vec<u8>>, CliError> {

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use super::clocks::ClockSkew;
 use super::connection::{Commands, REPLY_BYTES, Reply};
+use super::field_expiries;
 use super::info::ServerInfo;
 use super::pages::{KeyType, Page, PageRequest, number, take_cursor};
 use super::progress::Progress;
@@ -141,9 +142,19 @@ impl Transfer {
     }
 
     /// Copies the keys that match the pattern, or all.
-    pub(super) async fn copy_database(&mut self, pattern: Option<&[u8]>) -> Result<(), CliError> {
+    pub(super) async fn copy_database(
+        &mut self,
+        pattern: Option<&[u8]>,
+        has_field_expiries: bool,
+    ) -> Result<(), CliError> {
         let mut scan = KeyScan::START;
         while let Some(keys) = scan.next(&mut self.source, pattern).await? {
+            if has_field_expiries {
+                for key in field_expiries::find(&mut self.source, &keys).await? {
+                    let (what, why) = field_expiries::omission(key, self.source.database());
+                    self.progress.leave_out(&what, &why)?;
+                }
+            }
             let mut copied = Vec::new();
             scan.resize(self.copy_batch(&keys, &mut copied).await?);
             for key in copied {

@@ -1,6 +1,7 @@
 //! `causeway copy`, between nodes and a real Redis.
 
 mod dumps;
+mod field_expiries;
 mod follow;
 mod identity;
 mod servers;

@@ -1,14 +1,16 @@
 //! Brings the keys of one database up to date at the target. Most changed keys are copied at once. Three kinds are *postponed*,
 //! that is, scheduled for a later copy: large keys, streams, and keys that an earlier attempt could not copy.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use itertools::Itertools;
 
 use super::compare::{ComparedKey, ask_each, differences, stream_states};
+use crate::copy::field_expiries;
 use crate::copy::transfer::{CopiedKey, FIRST_BATCH_KEYS, MAX_SCAN_COUNT, Transfer, first_error, resized};
 use crate::failure::CliError;
+use crate::output;
 
 /// Delays the next copy of a large key that has changed. If its last copy took 1 s, the key must stay unchanged for 20 s before it
 /// is copied again. So a key that keeps changing waits for the command's final pass, which must copy it in any case.
@@ -32,8 +34,10 @@ pub(super) struct FollowedDatabase {
     streams: BTreeMap<Vec<u8>, Option<u128>>,
     /// For each key that was not copied completely: a description of each missing part, with the reason.
     pub(super) omissions: BTreeMap<Vec<u8>, Vec<(String, String)>>,
-    /// How many hashes have fields with an expiry of their own.
-    pub(super) with_field_expiry: u64,
+    /// Whether the source counts any hash with a field that expires.
+    pub(super) has_field_expiries: bool,
+    /// The copied hashes that had such a field at their last check.
+    pub(super) expiring_hashes: BTreeSet<Vec<u8>>,
     /// Whether the source has ever had a key to copy in this database.
     pub(super) has_met_keys: bool,
     /// The first small keys that were copied. The final check compares them again, to detect other writers at the target.
@@ -123,9 +127,28 @@ impl FollowedDatabase {
         while !keys.is_empty() {
             let most = self.batch_keys.unwrap_or(FIRST_BATCH_KEYS);
             let (batch, rest) = keys.split_at(most.min(keys.len()));
+            self.check_field_expiries(transfer, batch).await?;
             let bytes = self.equalize_batch(transfer, batch).await?;
             self.batch_keys = Some(resized(most, bytes * most / batch.len()).min(MAX_SCAN_COUNT));
             keys = rest;
+        }
+        Ok(())
+    }
+
+    /// Names each such hash at once, so that the user can change it before the applications stop.
+    async fn check_field_expiries(&mut self, transfer: &mut Transfer, keys: &[Vec<u8>]) -> Result<(), CliError> {
+        if !self.has_field_expiries {
+            self.expiring_hashes.clear();
+            return Ok(());
+        }
+        let found = BTreeSet::from_iter(field_expiries::find(&mut transfer.source, keys).await?);
+        for key in keys {
+            if !found.contains(key) {
+                self.expiring_hashes.remove(key);
+            } else if self.expiring_hashes.insert(key.clone()) {
+                let (what, why) = field_expiries::omission(key, transfer.source.database());
+                output::note(format_args!("the copy will be incomplete without {what}: {why}"));
+            }
         }
         Ok(())
     }

@@ -7,6 +7,7 @@ use super::changes::AnnouncedChanges;
 use super::compare::ask_each;
 use super::database::FollowedDatabase;
 use crate::copy::checks::MASTER_PING_INTERVAL;
+use crate::copy::field_expiries;
 use crate::copy::info::ServerInfo;
 use crate::copy::pages::number;
 use crate::copy::slots::CopySlots;
@@ -105,7 +106,7 @@ impl<'a> TargetMirror<'a> {
             {
                 self.refused.insert(number, why);
             } else {
-                self.databases.entry(number).or_default().with_field_expiry = found.with_field_expiry;
+                self.databases.entry(number).or_default().has_field_expiries = found.has_field_expiries;
                 if was_refused.contains_key(&number) {
                     self.changes.lose("a database was refused for a while");
                 }
@@ -288,10 +289,9 @@ impl<'a> TargetMirror<'a> {
     /// Iterates over everything that the copy has left out, each item with its reason.
     pub(super) fn omissions(&self) -> impl Iterator<Item = (String, String)> {
         let of_databases = self.refused.iter().map(|(number, why)| (format!("database {number}"), why.clone()));
-        let of_fields = self
-            .databases
-            .iter()
-            .filter_map(|(number, database)| source::field_expiries(*number, database.with_field_expiry));
+        let of_fields = self.databases.iter().flat_map(|(number, database)| {
+            database.expiring_hashes.iter().map(|key| field_expiries::omission(key, *number))
+        });
         of_databases
             .chain(of_fields)
             .chain(self.databases.values().flat_map(|database| database.omissions.values().flatten().cloned()))
