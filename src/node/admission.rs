@@ -16,7 +16,7 @@
 //! | check | who | rejection |
 //! |---|---|---|
 //! | all peers can read the op | each write; a transaction after it has run | [`OlderPeer`] |
-//! | the node is [writable](Admission::check_writable) | clients | [`Draining`], [`NodeRemoved`], read-only, [`DiskReserveReached`] |
+//! | the node is [writable](Admission::check_writable) | clients | [`Draining`], [`WriteBlock`], [`NodeRemoved`], read-only, [`DiskReserveReached`] |
 //! | no commit has failed | committed ops, chunks | read-only |
 //! | the queue has capacity for the request and its bytes | clients and pushes, in separate queues | [`Overloaded`] |
 //! | the [disk reserve](DiskReserve) stays free | every request that carries data | [`DiskReserveReached`] |
@@ -47,8 +47,19 @@ use crate::peers::versions::{OlderPeer, VersionCheck};
 #[error("this node is being drained: it takes no more writes, and is about to be stopped; write to another node")]
 pub struct Draining;
 
+/// This node rejects client writes because of a [marker](causeway_storage::Marker) in its data directory. Nothing changed.
+#[derive(Clone, Copy, Debug, thiserror::Error)]
+pub enum WriteBlock {
+    #[error("this node is fenced, and rejects all writes: write to the new cluster, or run 'causeway fence --undo'")]
+    Fenced,
+    #[error("this node has a new data directory, and a peer owns other slots: correct CAUSEWAY_REDIS_SHARDS")]
+    SlotsDiffer,
+}
+
 #[derive(Debug, thiserror::Error)]
 pub enum SubmitError {
+    #[error(transparent)]
+    Blocked(#[from] WriteBlock),
     #[error(transparent)]
     Draining(#[from] Draining),
     #[error(transparent)]
@@ -150,6 +161,8 @@ pub(crate) struct Admission {
     pub(crate) pushes: Arc<RequestQueue>,
     pub(crate) disk_reserve: Arc<DiskReserve>,
     pub(crate) is_draining: AtomicBool,
+    pub(crate) is_fenced: AtomicBool,
+    pub(crate) slots_differ: AtomicBool,
 }
 
 impl Admission {
@@ -238,12 +251,23 @@ impl Admission {
     /// check counts that part as free space.
     pub(crate) fn check_writable(&self) -> Result<(), SubmitError> {
         self.check_not_draining()?;
+        self.check_not_blocked()?;
         match &**self.views.latest() {
             view if view.read_only => return Err(WriteError::ReadOnly.into()),
             view if view.agreed_removals.has_this_node() => return Err(NodeRemoved.into()),
             _ => {}
         }
         Ok(self.disk_reserve.take(0, Spender::Delete)?)
+    }
+
+    pub(crate) fn check_not_blocked(&self) -> Result<(), WriteBlock> {
+        if self.slots_differ.load(SeqCst) {
+            Err(WriteBlock::SlotsDiffer)
+        } else if self.is_fenced.load(SeqCst) {
+            Err(WriteBlock::Fenced)
+        } else {
+            Ok(())
+        }
     }
 
     pub(crate) fn check_not_draining(&self) -> Result<(), Draining> {

@@ -46,11 +46,11 @@ mod start;
 mod tests;
 mod workers;
 
-pub use admission::{Draining, SubmitError};
+pub use admission::{Draining, SubmitError, WriteBlock};
 pub use caches::{CacheFull, Caches};
 pub use causeway_consensus::{ConsensusGroup, Proposal, RunMode};
 pub use causeway_protocol::format::role::{ClientAddress, OrderedSettings, SentinelDemand};
-pub use causeway_protocol::roles::{Directory, ListedPeer};
+pub use causeway_protocol::roles::{Directory, Fitness, ListedPeer};
 pub use channels::replies::{ReplyBatches, ReplySender, deliver_replies};
 pub use channels::views::{ContextNotReached, OriginGap, Views};
 pub use clock::wall_now;

@@ -7,6 +7,7 @@ use std::time::Instant;
 
 use causeway_protocol::causality::{MAX_INCARNATIONS, NodeId};
 use causeway_protocol::replica::{ClusterId, MonoMs, Now, Recovered, Replica, ReplicaOptions, Seed, SendOrder, View};
+use causeway_storage::Marker;
 use causeway_storage::Storage;
 use causeway_util::budget::MemoryPool;
 use tokio::sync::{mpsc, oneshot, watch};
@@ -188,6 +189,8 @@ fn components(
         pushes,
         disk_reserve,
         is_draining: false.into(),
+        is_fenced: storage.disk().has_marker(Marker::Fenced).into(),
+        slots_differ: storage.disk().has_marker(Marker::SlotsDiffer).into(),
     });
     let health = Arc::new(NodeHealth {
         views: views.clone(),
@@ -196,6 +199,7 @@ fn components(
         catch_up: catch_up.subscribe(),
         transfers: transfers.clone(),
         awaits_group: false.into(),
+        awaits_peer_check: false.into(),
         has_loaded: false.into(),
         recoveries: watch::Sender::default(),
         has_recovered: false.into(),

@@ -242,6 +242,7 @@ impl From<SubmitError> for CommandError {
                 Self { scope: ErrorScope::OutcomeUnknown, ..refusal("ERR", message) }
             }
             SubmitError::Draining(_)
+            | SubmitError::Blocked(_)
             | SubmitError::Removed(_)
             | SubmitError::Refused(WriteError::ReadOnly | WriteError::TooManyIncarnations { .. }) => {
                 Self { scope: ErrorScope::Unwritable, ..refusal("READONLY", message) }

@@ -19,6 +19,7 @@ mod connection;
 mod failure;
 mod freeze;
 mod group;
+mod peer_check;
 mod receiver;
 mod reports;
 mod resolver;
@@ -126,6 +127,9 @@ pub fn spawn(
     let transport = |url: &str| Transport::of(handle, url, &options);
     let mut senders = JoinSet::new();
     senders.spawn(watched("the refresh of node reports", reports::refresh_regularly(inspector.clone())));
+    if let Some(check) = peer_check::begin(inspector) {
+        senders.spawn(watched("the comparison with the peers of a new node", check));
+    }
     for (url, report_requests) in urls.iter().zip(inspector.take_report_requests()) {
         let asking = reports::ask(report_requests, transport(url));
         senders.spawn(watched(format!("the task for node reports of {url}"), asking));

@@ -24,7 +24,7 @@ use super::transport::Transport;
 const MAX_REQUEST_BYTES: usize = 4 << 10;
 
 /// The total timeout of a report request. The callers that want the report wait for a shorter time.
-const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
+pub(super) const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How many requests to one peer are in flight at a time.
 const MAX_ASKING: usize = 4;

@@ -89,6 +89,11 @@ impl Inspector {
         &self.state.recorder.incidents
     }
 
+    /// Returns this node's value of a setting that should be equal at all nodes, by the name of its variable.
+    pub fn shared_setting(&self, name: &str) -> Option<&str> {
+        self.state.recorder.options.shared_settings.get(name).map(String::as_str)
+    }
+
     pub fn status(&self) -> NodeStatus {
         let transfers = self.node.transfers();
         let writes = self.node.write_queue();

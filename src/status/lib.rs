@@ -5,13 +5,17 @@
 //!
 //! Promise: no read or write of a key depends on this crate. It must not know HTTP, sockets or telemetry.
 
+mod availability;
 mod findings;
 mod inspector;
 mod peer_reports;
 mod recorder;
 mod timings;
 
-pub use findings::{ConflictWalk, EndedFinding, Finding, FindingKind, Incidents, PastEvents, PrimaryChange, Severity};
+pub use availability::Availability;
+pub use findings::{
+    ConflictWalk, EndedFinding, Finding, FindingKind, Incidents, PastEvents, PrimaryChange, SHARDS_SETTING, Severity,
+};
 pub use inspector::{Inspector, NodeStatus, ProcessUsage};
 pub use peer_reports::{PeerReport, PendingReport, REPORT_TIMEOUT};
 pub use recorder::{Recorder, StatusOptions};

@@ -32,8 +32,8 @@ use causeway_protocol::replica::{Append, Checkpoint, KeyStates};
 use causeway_protocol::types::{Address, Key, ReapTime, Siblings};
 pub use damage::Damage;
 pub use disk::{
-    CountedKeys, DiskOptions, DiskStorage, JournalFile, ReplayedOps, StateBuilder, StoredVersions, reset_cluster_id,
-    stored_sessions,
+    CountedKeys, DiskOptions, DiskStorage, JournalFile, Marker, ReplayedOps, StateBuilder, StoredVersions,
+    reset_cluster_id, stored_sessions,
 };
 pub use entry_notes::{EntryFact, EntryNote, EntrySum};
 pub use error::{OpenError, StorageError};

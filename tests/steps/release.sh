@@ -138,7 +138,7 @@ step_openapi() {
   # values, and a value may expire before it is read. Workers are threads, and `ast.parse` of Python 3.11 can fail in two at once.
   # No schema describes the binary body of `return_keys`.
   NODE_URL=${urls[0]} timeout --verbose 900 schemathesis run "${urls[0]}/openapi.json" --checks all \
-    --exclude-operation-id set_draining --exclude-operation-id return_keys --exclude-checks use_after_free,ensure_resource_availability \
+    --exclude-operation-id set_draining --exclude-operation-id set_fence --exclude-operation-id return_keys --exclude-checks use_after_free,ensure_resource_availability \
     --phases examples,coverage,fuzzing,stateful --workers 1 --no-color --report json --report-json-path "$report"
   jq -e ".complete and .test_cases.generated >= $least" "$report" >/dev/null || fail "fewer than $least cases"
   curl -fsS -o /dev/null "${urls[0]}/readyz"

@@ -50,6 +50,7 @@ pub(super) fn router(
         // HAProxy's health check sends `OPTIONS`, unless its configuration names a method.
         .route(routes::LIVEZ, get(monitoring::live).options(monitoring::live))
         .route(routes::READYZ, get(monitoring::ready).options(monitoring::ready))
+        .route(routes::READYZ_REDIS, get(monitoring::ready_for_redis).options(monitoring::ready_for_redis))
         .route(routes::READYZ_STRICT, get(monitoring::strictly_ready).options(monitoring::strictly_ready))
         .route(routes::METRICS, get(monitoring::metrics))
         .route(routes::BACKUP, get(backup::backup))

@@ -3,6 +3,7 @@
 //! - `/livez`: whether the process runs.
 //! - `/readyz`: whether the node accepts reads and writes. Like `/livez`, it needs no peer.
 //! - `/readyz/strict`: whether the node has also caught up, and its disk responds.
+//! - `/readyz/redis`: whether a load balancer should send Redis clients here.
 //! - `/metrics`: all metrics of the node, for Prometheus.
 //!
 //! With ordered databases, `/readyz/strict` fails after a start until the node is a Raft voter and has caught up. So a rolling
@@ -13,7 +14,7 @@
 use axum::extract::{RawQuery, Request, State};
 use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE, HeaderName, HeaderValue};
 use axum::response::{IntoResponse, Response};
-use causeway_node::{CatchUp, Draining, NodeRemoved, ServiceState};
+use causeway_node::{CatchUp, Draining, NodeRemoved, ServiceState, WriteBlock};
 use causeway_protocol::causality::MAX_INCARNATIONS;
 use prometheus::TextEncoder;
 
@@ -76,6 +77,9 @@ pub(super) async fn ready(State(state): SharedAdminState) -> Result<Healthy, Pro
     if state.node.health().is_removed() {
         return Err(Problem::new(Kind::ReadOnly, NodeRemoved.to_string()));
     }
+    if state.node.health().slots_differ() {
+        return Err(Problem::new(Kind::ReadOnly, WriteBlock::SlotsDiffer.to_string()));
+    }
     if state.node.health().is_foreign() {
         let detail =
             "this node has never caught up, and its data is not that of its peers' cluster: see 'causeway status'";
@@ -97,8 +101,10 @@ refusals!(StrictRefusals: NOT_READY, &[Kind::DiskStalled]);
 /// A node with ordered databases also fails after its start until it votes and has caught up with their primary, or has found
 /// that no primary admits it.
 ///
-/// It also fails while the node has been waiting for its disk for over 10 s. With the query `stand_in=1`, such a node passes unless a
-/// peer serves. So does a node that has served, and catches up with a peer that answers late. Any other query is ignored.
+/// It also fails while the node has been waiting for its disk for over 10 s.
+///
+/// With the query `stand_in=1`, a node that can serve reads passes as long as no peer is serving. That applies if its disk is full,
+/// broken or stalled, or if it catches up with a peer that has responded late. Any other query is ignored.
 #[utoipa::path(
     get, path = "/readyz/strict", operation_id = "readyz_strict", tag = "node",
     responses(
@@ -107,13 +113,12 @@ refusals!(StrictRefusals: NOT_READY, &[Kind::DiskStalled]);
     ),
 )]
 pub(super) async fn strictly_ready(state: SharedAdminState, RawQuery(query): RawQuery) -> Result<Healthy, Problem> {
+    if query.as_deref() == Some("stand_in=1") && state.inspector.availability().without_quorum {
+        return Ok(HEALTHY);
+    }
     let healthy = ready(state.clone()).await?;
-    let node = &state.node;
-    let health = node.health();
-    let stands_in = || query.as_deref() == Some("stand_in=1") && !state.inspector.reaches_serving_peer();
-    if let Some(waited) = health.disk_stall()
-        && !stands_in()
-    {
+    let health = state.node.health();
+    if let Some(waited) = health.disk_stall() {
         let detail = format!("the disk has not answered for {} s: writes wait, and reads go on", waited.as_secs());
         return Err(Problem::new(Kind::DiskStalled, detail));
     }
@@ -127,10 +132,30 @@ pub(super) async fn strictly_ready(state: SharedAdminState, RawQuery(query): Raw
     } else {
         "this node may still lack writes from before its start"
     };
-    if health.state() == ServiceState::CatchingUp && !(health.catches_up_again() && stands_in()) {
+    if health.state() == ServiceState::CatchingUp {
         return Err(Problem::new(Kind::CatchingUp, detail));
     }
     Ok(healthy)
+}
+
+/// Check whether Redis clients should use this node
+///
+/// Passes like `/readyz/strict?stand_in=1`, but fails while the node rejects the writes of ordered databases, because it has no
+/// quorum or is far behind. Sentinel and the role in `INFO` follow the same rule. A query is ignored.
+#[utoipa::path(
+    get, path = "/readyz/redis", operation_id = "readyz_redis", tag = "node",
+    responses(
+        (status = 200, description = "`ok`", body = String, content_type = "text/plain; charset=utf-8"),
+        StrictRefusals,
+    ),
+)]
+pub(super) async fn ready_for_redis(state: SharedAdminState) -> Result<Healthy, Problem> {
+    if state.inspector.availability().for_redis {
+        return Ok(HEALTHY);
+    }
+    let _ = strictly_ready(state, RawQuery(None)).await?;
+    let detail = "this node rejects the writes of ordered databases: it has no quorum, is far behind, or is stopping";
+    Err(Problem::new(Kind::ReadOnly, detail))
 }
 
 const PROMETHEUS_TEXT: HeaderValue = HeaderValue::from_static("text/plain; version=0.0.4; charset=utf-8");

@@ -1,9 +1,10 @@
-//! The routes about nodes and the links between them: status, findings, receipts, latencies, draining and bootstrapping.
+//! The routes about nodes and the links between them: status, findings, receipts, latencies, draining, fencing and bootstrapping.
 
 mod backup;
 pub(super) mod bootstrap;
 mod caches;
 pub(super) mod draining;
+pub(super) mod fence;
 pub(super) mod findings;
 pub(super) mod latency;
 mod ordered;
@@ -18,7 +19,7 @@ use std::sync::Arc;
 
 use axum::Router;
 use axum::extract::State;
-use axum::routing::{get, post};
+use axum::routing::{get, post, put};
 use causeway_node::NodeHandle;
 use causeway_status::Inspector;
 use tokio::sync::Semaphore;
@@ -55,6 +56,7 @@ pub(super) fn router(
         .route(routes::PENDING, get(pending::pending))
         .route(routes::LATENCY, get(latency::latency))
         .route(routes::DRAINING, get(draining::shown).put(draining::set))
+        .route(routes::FENCE, put(fence::set))
         .route(routes::BOOTSTRAP, post(bootstrap::bootstrap))
         .with_state(Arc::new(state))
 }

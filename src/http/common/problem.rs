@@ -230,7 +230,9 @@ impl From<SubmitError> for Problem {
             SubmitError::Refused(WriteError::NothingExpired) => Self::new(Kind::Internal, detail),
             // A node that was removed from the cluster also returns `ReadOnly`. The released client libraries already know that
             // kind of error, and react by writing to another node.
-            SubmitError::Refused(WriteError::ReadOnly) | SubmitError::Removed(_) => Self::new(Kind::ReadOnly, detail),
+            SubmitError::Refused(WriteError::ReadOnly) | SubmitError::Removed(_) | SubmitError::Blocked(_) => {
+                Self::new(Kind::ReadOnly, detail)
+            }
             SubmitError::Refused(WriteError::OutcomeUnknown) => Self::new(Kind::OutcomeUnknown, detail),
             SubmitError::Refused(WriteError::Unreadable(_)) => {
                 tracing::error!(%detail, "a write could not read what it replaces");

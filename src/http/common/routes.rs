@@ -26,9 +26,11 @@ pub(crate) const PENDING: &str = "/pending";
 pub(crate) const LATENCY: &str = "/latency";
 pub(crate) const DRAINING: &str = "/draining";
 pub(crate) const BOOTSTRAP: &str = "/bootstrap";
+pub(crate) const FENCE: &str = "/fence";
 pub(crate) const LIVEZ: &str = "/livez";
 pub(crate) const READYZ: &str = "/readyz";
 pub(crate) const READYZ_STRICT: &str = "/readyz/strict";
+pub(crate) const READYZ_REDIS: &str = "/readyz/redis";
 pub(crate) const METRICS: &str = "/metrics";
 pub(crate) const WATCH: &str = "/watch";
 pub(crate) const OPENAPI: &str = "/openapi.json";
@@ -48,7 +50,7 @@ pub(crate) enum RequiredScope {
 pub(crate) fn needs(method: &Method, path: &str) -> RequiredScope {
     let is_seen = matches!(*method, Method::GET | Method::HEAD);
     match route(path).map(|route| PATHS[route]) {
-        Some(LIVEZ | READYZ | READYZ_STRICT | OPENAPI) => RequiredScope::Nothing,
+        Some(LIVEZ | READYZ | READYZ_STRICT | READYZ_REDIS | OPENAPI) => RequiredScope::Nothing,
         Some(KEY) if !is_seen => RequiredScope::ForSome(Scope::Write),
         Some(KEYS) if method == Method::DELETE => RequiredScope::ForSome(Scope::Write),
         Some(READ | KEYS | KEY | ELEMENTS | GROUPS | CONFLICTS | WATCH) => RequiredScope::ForSome(Scope::Read),
@@ -57,7 +59,7 @@ pub(crate) fn needs(method: &Method, path: &str) -> RequiredScope {
         Some(BACKUP | BACKUP_OPS | BACKUP_KEYS | BACKUP_LOOKUP) => RequiredScope::ForAll(Scope::Admin),
         Some(STATUS | FINDINGS | CLUSTER | CLUSTER_EVENTS | LATENCY | METRICS) => RequiredScope::ForSome(Scope::Status),
         Some(DRAINING) if is_seen => RequiredScope::ForSome(Scope::Status),
-        Some(DRAINING | BOOTSTRAP) => RequiredScope::ForSome(Scope::Admin),
+        Some(DRAINING | BOOTSTRAP | FENCE) => RequiredScope::ForSome(Scope::Admin),
         Some(_) | None => RequiredScope::Token,
     }
 }
@@ -84,9 +86,11 @@ pub(crate) const PATHS: &[&str] = &[
     LATENCY,
     DRAINING,
     BOOTSTRAP,
+    FENCE,
     LIVEZ,
     READYZ,
     READYZ_STRICT,
+    READYZ_REDIS,
     METRICS,
     WATCH,
     OPENAPI,

@@ -31,10 +31,11 @@ const TRACE_PARENT: &str = "traceparent";
 
 /// The routes that never get a span. Probes, scrapers and the console poll them, so their spans would flood the traces. The console
 /// marks its other reads as not sampled, and the default sampler and the `parentbased_*` ones then create no span for them either.
-const UNTRACED: [&str; 10] = [
+const UNTRACED: [&str; 11] = [
     routes::LIVEZ,
     routes::READYZ,
     routes::READYZ_STRICT,
+    routes::READYZ_REDIS,
     routes::METRICS,
     routes::STATUS,
     routes::CLUSTER,

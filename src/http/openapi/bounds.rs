@@ -28,7 +28,8 @@ pub(super) fn schemas(limits: &HttpLimits, members: usize) -> Map<String, Value>
             }},
             "examples": [{"keys": ["greeting", "old"]}],
         },
-        "DrainingRequest": draining_request(),
+        "DrainingRequest": flag_request("draining", "Whether the node is to be drained."),
+        "FenceRequest": flag_request("fenced", "Whether the node is to be fenced."),
         "Acks": {
             "type": "string",
             "description": "A number of nodes, or `majority` or `all` of the configured ones.",
@@ -102,13 +103,13 @@ fn acks_pattern(members: usize) -> String {
     format!("^({numbers}majority|all)$")
 }
 
-fn draining_request() -> Value {
+fn flag_request(name: &str, description: &str) -> Value {
     json!({
         "type": "object",
-        "description": "Whether the node is to be drained.",
-        "required": ["draining"],
+        "description": description,
+        "required": [name],
         "additionalProperties": false,
-        "properties": {"draining": {"type": "boolean"}},
-        "examples": [{"draining": true}],
+        "properties": {name: {"type": "boolean"}},
+        "examples": [{name: true}],
     })
 }

@@ -26,7 +26,7 @@ use utoipa::OpenApi;
 
 use self::generators::TextFirst;
 use crate::admin::{archive, backup, fingerprint, lookup, monitoring};
-use crate::cluster::{bootstrap, draining, findings, latency, overview, pending, status, writes};
+use crate::cluster::{bootstrap, draining, fence, findings, latency, overview, pending, status, writes};
 use crate::common::headers::{self, JSON};
 use crate::common::options::HttpOptions;
 use crate::common::params::IfNoneMatch;
@@ -82,10 +82,12 @@ const ABOUT: &str = "A replicated key-value store: causal, always writable, with
         status::status,
         draining::shown,
         draining::set,
+        fence::set,
         bootstrap::bootstrap,
         monitoring::live,
         monitoring::ready,
         monitoring::strictly_ready,
+        monitoring::ready_for_redis,
         document,
     ),
 )]

@@ -9,6 +9,7 @@ pub(crate) mod transaction;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::SeqCst;
 use std::time::Duration;
 
 use causeway_protocol::causality::{Dot, NodeId, WallMs};
@@ -16,7 +17,7 @@ use causeway_protocol::format::state_transfer::StateHead;
 use causeway_protocol::replica::{
     AcceptedWrite, Input, LinkId, LinkView, Push, PushAnswer, Rejection, View, Write, WriteError,
 };
-use causeway_storage::{Damage, DiskSpace, DiskStorage, Snapshot, Storage, StorageError};
+use causeway_storage::{Damage, DiskSpace, DiskStorage, Marker, Snapshot, Storage, StorageError};
 use causeway_util::budget::MemoryPool;
 use tokio::sync::oneshot;
 use tokio::task::spawn_blocking;
@@ -257,6 +258,22 @@ impl NodeHandle {
     pub fn set_draining(&self, draining: bool) {
         self.shared.drain.set(&self.shared.admission, draining);
         self.roles().choose(|_| {});
+    }
+
+    /// Sets or removes a marker, with which this node rejects client writes. If the marker can't be stored, the node rejects them
+    /// anyway, until its restart.
+    pub async fn set_marker(&self, marker: Marker, is_set: bool) -> Result<(), StorageError> {
+        let flag = match marker {
+            Marker::Fenced => &self.shared.admission.is_fenced,
+            Marker::SlotsDiffer => &self.shared.admission.slots_differ,
+        };
+        flag.fetch_or(is_set, SeqCst);
+        let storage = self.shared.storage.clone();
+        let stored = spawn_blocking(move || storage.disk().set_marker(marker, is_set)).await;
+        stored.map_err(|error| StorageError::Engine(error.to_string()))??;
+        flag.store(is_set, SeqCst);
+        self.roles().choose(|_| {});
+        Ok(())
     }
 
     /// Returns `None` if this node is not being drained.

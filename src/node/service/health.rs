@@ -32,8 +32,8 @@ pub enum ServiceState {
     /// The node is loading, may lack writes from before its start, or has ordered databases and is not a voter in their group yet.
     CatchingUp,
     Draining,
-    /// A commit has failed, the node's id has reached its limit of incarnations, the disk reserve is reached, or the node is
-    /// removed.
+    /// A commit has failed, the node's id has reached its limit of incarnations, the disk reserve is reached, the node is
+    /// removed, or its [slots differ](NodeHealth::slots_differ) from a peer's.
     ReadOnly,
 }
 
@@ -60,6 +60,8 @@ pub struct NodeHealth {
     /// Whether the node still waits for its Raft group. A node with ordered databases does so from its start until it [is
     /// ready](causeway_consensus::GroupView::is_ready).
     pub(crate) awaits_group: AtomicBool,
+    /// Whether the node is a new member of a shard, and has not compared its slots with its peers' yet.
+    pub(crate) awaits_peer_check: AtomicBool,
     /// Caches that loading has ended, so that requests need not read the view. Loading never begins again.
     pub(crate) has_loaded: AtomicBool,
     /// The number of running recoveries of ordered writes that the store has lost in a crash.
@@ -91,11 +93,12 @@ impl NodeHealth {
     /// The group detects a stalled disk with its own watchdog.
     fn state_of_store(&self) -> ServiceState {
         let view = self.views.latest().clone();
-        if view.read_only || view.out_of_incarnations || self.has_capacity().is_err() || self.is_removed() {
+        let is_excluded = self.is_removed() || self.slots_differ();
+        if view.read_only || view.out_of_incarnations || self.has_capacity().is_err() || is_excluded {
             ServiceState::ReadOnly
         } else if self.is_draining() {
             ServiceState::Draining
-        } else if self.catch_up() == CatchUp::UnderWay || self.is_joining() {
+        } else if self.catch_up() == CatchUp::UnderWay || self.is_joining() || self.awaits_peer_check() {
             ServiceState::CatchingUp
         } else {
             ServiceState::Serving
@@ -112,11 +115,15 @@ impl NodeHealth {
         }
     }
 
-    pub(crate) fn fitness(&self) -> Fitness {
+    /// Returns what the node can do for clients, apart from ordered writes.
+    pub fn fitness(&self) -> Fitness {
+        let is_leaving = || self.is_draining() || self.is_removed();
+        let may_lack_data = || self.is_joining() || self.awaits_peer_check() || self.slots_differ();
         match self.state() {
             ServiceState::Serving => Fitness::Serving,
-            ServiceState::Stalled => Fitness::ReadOnly,
-            ServiceState::ReadOnly if !self.is_draining() && !self.is_removed() => Fitness::ReadOnly,
+            ServiceState::Stalled => Fitness::LastResort,
+            ServiceState::CatchingUp if self.catches_up_again() => Fitness::LastResort,
+            ServiceState::ReadOnly if !is_leaving() && !may_lack_data() => Fitness::LastResort,
             ServiceState::CatchingUp | ServiceState::ReadOnly | ServiceState::Draining => Fitness::Unfit,
         }
     }
@@ -144,6 +151,24 @@ impl NodeHealth {
 
     pub fn is_draining(&self) -> bool {
         self.admission.check_not_draining().is_err()
+    }
+
+    pub fn is_fenced(&self) -> bool {
+        self.admission.is_fenced.load(Ordering::SeqCst)
+    }
+
+    /// Whether this node began with a new data directory, and a peer owns other slots. Its shard map is then probably wrong.
+    pub fn slots_differ(&self) -> bool {
+        self.admission.slots_differ.load(Ordering::SeqCst)
+    }
+
+    /// Keeps the node [catching up](ServiceState::CatchingUp) until it has compared its slots with its peers', or ends that wait.
+    pub fn set_awaits_peer_check(&self, awaits: bool) {
+        self.awaits_peer_check.store(awaits, Ordering::SeqCst);
+    }
+
+    fn awaits_peer_check(&self) -> bool {
+        self.awaits_peer_check.load(Ordering::SeqCst)
     }
 
     /// Whether a state transfer to this node is in progress. This is only an atomic load.

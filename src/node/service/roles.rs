@@ -139,7 +139,7 @@ impl Roles {
         let fitness = match self.health.fitness() {
             _ if self.has_resigned.load(Ordering::Relaxed) => Fitness::Unfit,
             Fitness::Serving if is_unavailable => Fitness::Local,
-            Fitness::ReadOnly if is_unavailable => Fitness::LocalReadOnly,
+            Fitness::LastResort if is_unavailable => Fitness::LocalLastResort,
             fitness => fitness,
         };
         choice.decide(now, fitness);

@@ -40,7 +40,7 @@ pub struct RoleReport {
     /// The node's primary, or the last one that it had.
     #[n(8)]
     pub last_primary: Option<u32>,
-    /// Whether the node is read-only because of its disk, and would otherwise serve.
+    /// Whether clients should use the node [only if no node is serving](crate::roles::Fitness::LastResort).
     #[n(9)]
     pub is_read_only: bool,
     /// The address of the node's Sentinel port.

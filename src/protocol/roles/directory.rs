@@ -76,8 +76,8 @@ impl Announcer {
         let substitute = if is_available { None } else { self.substitute(view) };
         let serves_locally = match fitness {
             Fitness::Local => true,
-            Fitness::LocalReadOnly => substitute.is_none(),
-            Fitness::Serving | Fitness::ReadOnly | Fitness::Unfit => is_available,
+            Fitness::LocalLastResort => !view.peer_reports().any(|peer| view.is_available(peer)),
+            Fitness::Serving | Fitness::LastResort | Fitness::Unfit => is_available,
         };
         let mut next = Directory {
             own: view.own.address.clone(),

@@ -45,14 +45,13 @@ const FROZEN_MS: u64 = 2_000;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fitness {
     Serving,
-    /// The node serves reads. It also accepts deletes if its only problem is a full disk. Clients are sent to it only if no node
-    /// accepts writes.
-    ReadOnly,
+    /// The node serves reads, but its disk is full, broken or stalled, or it catches up with a peer that has responded late.
+    /// Clients are sent to it only if no node is serving, so that they can still read, and free a full disk.
+    LastResort,
     /// The node accepts reads and writes, but rejects the writes of ordered databases.
     Local,
-    /// The node is read-only, as in `ReadOnly`, and can't write to ordered databases, as in `Local`. If a client asks for the
-    /// Sentinel name `local`, the node gives out its own address only if no peer is available.
-    LocalReadOnly,
+    /// Both `LastResort` and `Local` apply. The clients of the Sentinel name `local` use the node only if no peer is available.
+    LocalLastResort,
     /// Clients should not use the node: it is catching up with its peers, draining or stopping.
     Unfit,
 }
@@ -240,7 +239,7 @@ impl RoleChoice {
     /// clients. Call this several times a second.
     pub fn decide(&mut self, now: MonoMs, fitness: Fitness) {
         self.view.own.is_serving = fitness == Fitness::Serving;
-        self.view.own.is_read_only = fitness == Fitness::ReadOnly;
+        self.view.own.is_read_only = fitness == Fitness::LastResort;
         self.view.own.reached = self.view.peer_reports().map(|peer| peer.node).collect();
         self.view.own.followers = self.view.followers(&self.view.own) as u32;
         let was_frozen = now.since(self.decided) >= FROZEN_MS;

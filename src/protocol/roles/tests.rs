@@ -4,7 +4,7 @@
 
 use std::collections::BTreeSet;
 
-use super::Fitness::{LocalReadOnly, ReadOnly, Serving, Unfit};
+use super::Fitness::{LocalLastResort, ReadOnly, Serving, Unfit};
 use super::network::{Network, address, pairs};
 use crate::format::role::SentinelDemand;
 
@@ -145,7 +145,7 @@ fn read_only_nodes_stand_in_until_one_serves() {
 fn read_only_node_without_a_majority_stands_for_local_until_a_peer_serves() {
     let mut network = Network::new(3, 0);
     for (peer, serves_locally) in [(Unfit, true), (Serving, false)] {
-        network.fitness = vec![LocalReadOnly, peer, Unfit];
+        network.fitness = vec![LocalLastResort, peer, Unfit];
         network.settle();
         let directory = network.nodes[0].directory();
         assert_eq!((directory.is_available, directory.serves_locally), (false, serves_locally));

@@ -1,16 +1,16 @@
 //! The node's role, for `ROLE`, `HELLO` and the section `Replication` of `INFO`.
 //!
-//! A node that is [serving](ServiceState::Serving) is a master, unless it takes no ordered writes because it is
-//! partitioned or far behind. Any other node calls itself a replica whose master is unknown, because load balancers
+//! A node is a master while it is [available](causeway_status::Availability) for Redis clients. Any other node calls itself a
+//! replica whose master is unknown, because load balancers
 //! look for `role:master`. Libraries that were given the node's address ignore the role, so their reads keep working.
 //! `loading:1` would lock them out: ioredis sends no command while a server is loading.
 //!
 //! A node of a shard always calls itself a master, as in its `CLUSTER NODES`. If it called itself a replica, StackExchange.Redis
-//! would refuse all writes to its slots for a minute.
+//! would refuse all writes to its slots for a minute. So `INFO` also has the field `causeway_available`.
 //!
 //! Peers are not listed as replicas. Lettuce would read from them, and miss its own writes.
 
-use causeway_node::{NodeHandle, SentinelDemand, ServiceState};
+use causeway_node::{NodeHandle, ServiceState};
 
 use super::Call;
 use crate::error::Result;
@@ -25,26 +25,8 @@ fn offset(node: &NodeHandle) -> i64 {
     node.view().position.cast_signed()
 }
 
-/// Whether the node reports itself as a master. A read-only node does so if Sentinel clients are sent to it, because their
-/// libraries check the role. A node with a stalled disk stays a master unless a peer can serve the clients, because shared storage
-/// can stall all nodes at once.
-fn is_master(call: &Call, state: ServiceState) -> bool {
-    let node = &call.server.node;
-    if call.server.options.sharding.is_some() {
-        return true;
-    }
-    if node.ordering().is_unavailable() || node.health().is_removed() {
-        return false;
-    }
-    if state == ServiceState::Stalled {
-        return node.roles().directory(SentinelDemand::None).is_available
-            || !call.server.inspector.reaches_serving_peer();
-    }
-    if state != ServiceState::ReadOnly {
-        return state == ServiceState::Serving;
-    }
-    let directory = node.roles().directory(SentinelDemand::None);
-    directory.is_available && directory.demand > SentinelDemand::None
+fn is_master(call: &Call) -> bool {
+    call.server.options.sharding.is_some() || call.server.inspector.availability().for_redis
 }
 
 pub(super) fn role(call: &mut Call) -> Result<Reply> {
@@ -55,7 +37,7 @@ pub(super) fn role(call: &mut Call) -> Result<Reply> {
     let node = &call.server.node;
     let state = node.health().state();
     let offset = Reply::from(offset(node));
-    if is_master(call, state) {
+    if is_master(call) {
         return Ok(Reply::Array(vec!["master".into(), offset, Reply::Array(Vec::new())]));
     }
     let link = if state == ServiceState::CatchingUp { "sync" } else { "none" };
@@ -63,15 +45,15 @@ pub(super) fn role(call: &mut Call) -> Result<Reply> {
 }
 
 pub(super) fn role_in_hello(call: &Call) -> &'static str {
-    if is_master(call, call.server.node.health().state()) { "master" } else { "replica" }
+    if is_master(call) { "master" } else { "replica" }
 }
 
-/// Returns the fields of the section `Replication` of `INFO`: those that Redis has, and one more with the node's state.
+/// Returns the fields of the section `Replication` of `INFO`: those that Redis has, the node's state, and its availability.
 pub(super) fn info_fields(call: &Call) -> Vec<(&'static str, String)> {
     let node = &call.server.node;
     let state = node.health().state();
     let offset = offset(node).to_string();
-    let is_master = is_master(call, state);
+    let is_master = is_master(call);
     let is_catching_up = state == ServiceState::CatchingUp;
     let flag = |is_set| if is_set { "1" } else { "0" };
     let port = NO_PORT.to_string();
@@ -104,6 +86,7 @@ pub(super) fn info_fields(call: &Call) -> Vec<(&'static str, String)> {
         ("repl_backlog_first_byte_offset", "0"),
         ("repl_backlog_histlen", "0"),
         ("causeway_state", state.name()),
+        ("causeway_available", flag(call.server.inspector.availability().for_redis)),
     ]);
     fields.into_iter().map(|(name, value)| (name, value.to_owned())).collect()
 }

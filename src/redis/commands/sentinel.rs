@@ -95,6 +95,8 @@ fn look_up(call: &Call, kind: MasterKind) -> Result<(Master, Directory)> {
         let local = client.ok_or(NO_ADDRESS)?.endpoints.local;
         // A node that advertises no address does not ask its peers, so it can't send the client to a peer. It can only offer
         // itself.
+        let availability = call.server.inspector.availability();
+        (directory.is_available, directory.serves_locally) = (availability.for_redis, availability.without_quorum);
         let names_itself = if kind == MasterKind::Local { directory.serves_locally } else { directory.is_available };
         if !names_itself && !node.view().links.is_empty() {
             return Err(UNKNOWN);

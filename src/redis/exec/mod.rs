@@ -278,8 +278,9 @@ impl<'a> Executor<'a> {
             return Box::pin(proposed::write_to_entry(proposal, batch, self.plan.clone())).await;
         }
         // A traced batch does not share an op with other clients, because an op can belong to only one trace.
-        let may_share =
-            is_first && self.mode.is_none() && self.plan.trace.is_none() && !self.server.node.health().is_draining();
+        let health = self.server.node.health();
+        let is_closed = health.is_draining() || health.is_fenced();
+        let may_share = is_first && self.mode.is_none() && self.plan.trace.is_none() && !is_closed;
         match may_share.then(|| shared_op::joining_key(self.planned(), &batch.result.session)).flatten() {
             Some(key) => shared_op::join(self.server, key, batch).await,
             None => Box::pin(self.write_own_op(batch)).await,

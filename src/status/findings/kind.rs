@@ -73,6 +73,9 @@ kinds! {
     ShardMapsDiffer "shard-maps-differ" Critical
         "Clients are sent to different addresses. If the slots differ, keys can land in the wrong shard."
         "Give all nodes of all shards the same CAUSEWAY_REDIS_SHARDS, and restart them one at a time. Wipe a node that refuses the right map."
+    SlotsDiffer "slots-differ" Critical
+        "The node rejects all writes, and is not ready."
+        "Stop the node whose CAUSEWAY_REDIS_SHARDS is wrong. Start it with the right map and an empty data directory."
     ClusterIdsDiffer "cluster-ids-differ" Critical
         "These nodes exchange no data. A node that has never caught up on its data directory is not ready."
         "Correct CAUSEWAY_PEERS. Or give the node with the wrong data an empty directory, or restore the right backup. To merge its data into the other cluster, stop it, and run 'causeway reset-cluster-id'."
@@ -118,6 +121,9 @@ kinds! {
     Draining "draining" Warning
         "The node refuses all writes."
         "Stop and remove it, or run 'causeway drain --undo'."
+    Fenced "fenced" Warning
+        "The node rejects all writes, also after a restart."
+        "Switch the applications to the new cluster, or run 'causeway fence --undo'."
     CatchUpStalled "catch-up-stalled" Warning
         "Reads at the node lack older writes. A new node does not become ready."
         "Add the node to CAUSEWAY_PEERS of the other nodes, or let them reach its port."

@@ -36,6 +36,7 @@ use self::history::FindingHistory;
 pub use self::history::{EndedFinding, PastEvents, PrimaryChange};
 pub use self::incidents::Incidents;
 pub use self::kind::{FindingKind, Severity};
+pub use self::verdict::SHARDS_SETTING;
 use crate::Inspector;
 
 /// The findings ignore a peer's report that is older than this. A node asks its peers for reports every 15 s.
@@ -88,7 +89,7 @@ impl FindingKind {
         Self::ALL.iter().copied().find(|kind| kind.name() == symptom.kind)
     }
 
-    fn is_in(self, report: &NodeReport) -> bool {
+    pub fn is_in(self, report: &NodeReport) -> bool {
         report.symptoms.iter().any(|symptom| symptom.kind == self.name())
     }
 }
@@ -193,12 +194,23 @@ impl Inspector {
 
     /// Whether any reachable peer accepts client writes, according to its last report. Unlike [`Roles`](causeway_node::Roles), this
     /// needs no Sentinel settings.
-    pub fn reaches_serving_peer(&self) -> bool {
+    pub(super) fn reaches_serving_peer(&self) -> bool {
         use FindingKind::{
             CatchUpStalled, CatchingUp, DiskFull, DiskStalled, Draining, Loading, NoMajority, ReadOnly, Removed,
+            SlotsDiffer,
         };
-        let obstacles =
-            [Removed, ReadOnly, DiskStalled, DiskFull, NoMajority, Draining, Loading, CatchUpStalled, CatchingUp];
+        let obstacles = [
+            Removed,
+            ReadOnly,
+            SlotsDiffer,
+            DiskStalled,
+            DiskFull,
+            NoMajority,
+            Draining,
+            Loading,
+            CatchUpStalled,
+            CatchingUp,
+        ];
         let is_obstacle = |symptom: &Symptom| obstacles.iter().any(|kind| kind.name() == symptom.kind);
         let serves = |report: &Arc<NodeReport>| {
             !report.is_catching_up

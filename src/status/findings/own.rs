@@ -59,6 +59,7 @@ pub(super) fn symptoms(inspector: &Inspector, data_bytes: u64) -> Vec<Symptom> {
     }
     symptoms.extend(inspector.state.recorder.catch_up_rates.symptoms(node, &view));
     symptoms.extend(loading(node));
+    symptoms.extend(write_blocks(node));
     symptoms.extend(foreign_peers(node, &view));
     symptoms.extend(delayed_reaping(node, &view));
     symptoms.extend(super::sessions::symptoms(node, &view));
@@ -104,6 +105,13 @@ fn foreign_peers(node: &NodeHandle, view: &View) -> Vec<Symptom> {
         Some(FindingKind::ClusterIdsDiffer.at(node.members().own.0, text))
     };
     view.links.iter().zip(node.members().addresses.iter()).filter_map(symptom).collect()
+}
+
+fn write_blocks(node: &NodeHandle) -> impl Iterator<Item = Symptom> {
+    let own = node.members().own.0;
+    let fence = node.health().is_fenced().then(|| FindingKind::Fenced.at(own, "a fence is set"));
+    let text = "the data directory is new, and a peer owns other slots";
+    fence.into_iter().chain(node.health().slots_differ().then(|| FindingKind::SlotsDiffer.at(own, text)))
 }
 
 /// Returns a symptom if the node is loading, unless it is catching up with its peers right now, which is normal.

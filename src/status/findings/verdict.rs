@@ -9,7 +9,7 @@ use causeway_protocol::members::{MemberList, disagreements, nodes};
 
 use super::{Finding, FindingKind, MAX_REPORT_AGE, add_key, reported, unreachable, waits_for_its_disk};
 
-const SHARDS_SETTING: &str = "CAUSEWAY_REDIS_SHARDS";
+pub const SHARDS_SETTING: &str = "CAUSEWAY_REDIS_SHARDS";
 
 /// Returns the findings that follow from the reports. `current` has `own` and the reports of the peers that this node reaches, in
 /// the order of their ids.

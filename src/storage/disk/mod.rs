@@ -20,6 +20,7 @@ mod elements;
 mod engine;
 mod indexes;
 mod journal;
+mod markers;
 mod migration;
 mod rebuild;
 mod record;
@@ -46,6 +47,7 @@ use causeway_protocol::types::{
 pub use directory::{reset_cluster_id, stored_sessions};
 pub use indexes::key_counts::CountedKeys;
 pub use journal::JournalFile;
+pub use markers::Marker;
 pub use migration::StoredVersions;
 use parking_lot::{Mutex, MutexGuard};
 pub(crate) use rebuild::directory_builder::DirectoryBuilder;

@@ -8,7 +8,7 @@ use causeway_testkit::redis::shards::{SHARDS, ShardSet, as_shard, even_map, owne
 use causeway_testkit::redis::{
     BINARY, Client, Generator, LAYOUT, RedisNode, assert_error, cluster_with, next_message, strings, with_all,
 };
-use causeway_testkit::{Launch, Random, send, send_ok};
+use causeway_testkit::{Launch, Random, send, send_ok, until, until_answers};
 use reqwest::Method;
 use serde_json::{Value, json};
 
@@ -66,6 +66,7 @@ async fn draining_shard_stays_a_master() {
         assert!(client.call(command).to_string().contains(text), "{command}");
     }
     client.expect_error("SET b 1", "READONLY");
+    assert!(client.call("INFO").to_string().contains("causeway_available:0"));
 }
 
 #[tokio::test]
@@ -198,26 +199,63 @@ async fn publish_and_sentinel_need_a_single_shard() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn differing_maps_are_a_critical_finding_and_stop_no_replication() {
-    let (mut cluster, ports) = cluster_with(|node, launch| match node {
-        0 => as_shard(launch, 0, &PORTS).with(SHARDS, ""),
-        _ => as_shard(launch, 0, &PORTS),
-    })
-    .await;
-    Client::connect(ports[0]).call("SET a foreign");
-    cluster.api(1).until_reads("a", "foreign").await;
+async fn differing_addresses_are_a_critical_finding_and_stop_no_write() {
+    let (mut cluster, ports) =
+        cluster_with(|node, launch| as_shard(launch, 0, if node == 0 { &[7001, 7003] } else { &PORTS })).await;
     let finding = cluster.api(1).until_finding("shard-maps-differ").await;
     assert_eq!(finding["severity"], "critical");
-    assert!(finding["message"].as_str().unwrap().contains("none at node 0"), "{finding}");
-    send_ok(cluster.api(1).request(Method::DELETE, "/keys?prefix=a")).await;
-    cluster.until_converged().await;
+    assert!(finding["message"].as_str().unwrap().contains("7003/8192-16383 at node 0"), "{finding}");
+    until_answers(200, async || cluster.api(0).get("/readyz/redis").await).await;
+    Client::connect(ports[0]).call("SET b own");
+    cluster.api(1).until_reads("b", "own").await;
 
-    for (map, differs) in [(even_map(&[7001, 7003]), true), (even_map(&PORTS), false)] {
-        cluster.launches[0] = cluster.launches[0].clone().with(SHARDS, &map);
-        cluster.restart(0).await;
-        match differs {
-            true => _ = cluster.api(0).until_finding("shard-maps-differ").await,
-            false => cluster.api(0).until_no_finding("shard-maps-differ").await,
-        }
+    cluster.launches[0] = cluster.launches[0].clone().with(SHARDS, &even_map(&PORTS));
+    cluster.restart(0).await;
+    cluster.api(0).until_no_finding("shard-maps-differ").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn wiped_node_with_other_slots_rejects_writes_also_after_a_restart() {
+    let (mut cluster, ports) = cluster_with(|_, launch| as_shard(launch, 0, &PORTS)).await;
+    for node in 0..3 {
+        until_answers(200, async || cluster.api(node).get("/readyz/redis").await).await;
     }
+    let without_map = cluster.launches[0].clone().with(SHARDS, "");
+    cluster.wipe(0);
+    cluster.nodes[0] = without_map.start();
+    cluster.api(1).until_finding_at("slots-differ", &[0]).await;
+    Client::connect(ports[1]).call("SET b own");
+    cluster.api(0).until_reads("b", "own").await;
+
+    cluster.nodes[0].crash();
+    cluster.isolate(0);
+    cluster.nodes[0] = without_map.start();
+    until(async || cluster.api(0).probe("/livez").await, async || cluster.nodes[0].log()).await;
+    Client::connect(ports[0]).expect_error("SET a foreign", "CAUSEWAY_REDIS_SHARDS");
+    send(cluster.api(0).patch("", &json!({"a": "foreign"}))).await.unwrap().assert_problem(503, "read-only");
+    for path in ["/readyz", "/readyz/strict?stand_in=1", "/readyz/redis"] {
+        cluster.api(0).get(path).await.assert_problem(503, "read-only");
+    }
+
+    cluster.heal();
+    cluster.wipe(0);
+    cluster.restart(0).await;
+    until_answers(200, async || cluster.api(0).get("/readyz/redis").await).await;
+    assert_eq!(Client::connect(ports[0]).call("SET c own; GET b"), "own");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn new_cluster_with_one_wrong_map_accepts_writes_once_all_agree() {
+    let launches = Launch::pair().map(|launch| as_shard(launch, 0, &PORTS));
+    let right = launches[0].start();
+    let wrong = launches[1].clone().with(SHARDS, &even_map(&[7001])).start();
+    for node in [&right, &wrong] {
+        until(async || node.api.probe("/livez").await, async || node.log()).await;
+        node.api.until_finding_at("slots-differ", &[0, 1]).await;
+    }
+    wrong.kill();
+    std::fs::remove_dir_all(launches[1].data_dir(1)).unwrap();
+    let _corrected = launches[1].start_ready().await;
+    right.api.until_ready().await;
+    right.api.set("b", "own").await;
 }

@@ -124,6 +124,9 @@ fn beyond_a_token(world: &World) -> Vec<Attack<'_>> {
     attack(ops, "GET", "/keys", None, "scope");
     attack(ops, "GET", "/pending?peer=1", None, "scope");
     attack(ops, "PUT", "/draining", draining, "scope");
+    for token in [ops, shop] {
+        attack(token, "PUT", "/fence", Some(r#"{"fenced": true}"#), "scope");
+    }
     for (method, path, body) in [
         ("GET", "/status", None),
         ("GET", "/metrics", None),

@@ -8,7 +8,7 @@ use causeway_testkit::redis::{
     Client, NO_FORWARDING, RedisNode, SHORT_LOG, SHORT_LOG_BYTES, cluster, encode, expect_catching_up, expect_role,
     start_with_full_disk,
 };
-use causeway_testkit::{Launch, Run, ask, free_ports, restore, until, until_answers};
+use causeway_testkit::{Cluster, Launch, Run, ask, free_ports, restore, until, until_answers};
 use serde_json::json;
 use tempfile::TempDir;
 
@@ -185,6 +185,7 @@ async fn draining_or_full_node_is_no_master_and_answers_reads() {
     cluster.nodes[1].crash();
     cluster.nodes[1] = start_with_full_disk(&cluster.launches[1]).await;
     for (node, state, problem) in [(0, "draining", "draining"), (1, "read-only", "insufficient-storage")] {
+        until_answers(503, async || cluster.api(node).get("/readyz/redis").await).await;
         expect_role(Client::connect(ports[node]), state, Some("none"));
         assert_eq!(Client::connect(ports[node]).call("GET session"), "ann");
         assert_eq!(cluster.api(node).status().await["state"], state);
@@ -192,4 +193,28 @@ async fn draining_or_full_node_is_no_master_and_answers_reads() {
             assert_eq!(cluster.api(node).get(path).await.json()["type"], format!("/problems/{problem}"), "{path}");
         }
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn full_node_is_available_only_while_no_peer_serves() {
+    let (mut cluster, ports) = cluster(&[]).await;
+    assert_eq!(Client::connect(ports[0]).call("SET session ann; WAIT 2 0"), 2);
+    for node in 0..3 {
+        cluster.nodes[node].crash();
+        cluster.nodes[node] = start_with_full_disk(&cluster.launches[node]).await;
+    }
+    let expect_status = async |cluster: &Cluster, status| {
+        for path in ["/readyz/redis", "/readyz/strict?stand_in=1"] {
+            until_answers(status, async || cluster.api(0).get(path).await).await;
+        }
+    };
+    cluster.api(0).until_finding_at("disk-full", &[0, 1, 2]).await;
+    expect_status(&cluster, 200).await;
+    expect_role(Client::connect(ports[0]), "read-only", None);
+    assert_eq!(Client::connect(ports[0]).call("SENTINEL get-master-addr-by-name nearest")[1], ports[0].to_string());
+
+    cluster.restart(2).await;
+    expect_status(&cluster, 503).await;
+    expect_role(Client::connect(ports[0]), "read-only", Some("none"));
+    Client::connect(ports[0]).expect_error("SENTINEL get-master-addr-by-name nearest", "IDONTKNOW");
 }
