@@ -8,12 +8,15 @@ use std::time::Duration;
 use std::{env, fs};
 
 use causeway_client::{Client, RawRequest, RawResponse};
+use causeway_net::security::tls::ServerTrust;
 use causeway_net::security::{auth, tls};
 use causeway_util::text;
+use rustls::ClientConfig;
 use serde::de::DeserializeOwned;
 
 use super::failure::{CliError, NoAnswer};
-use super::nodes::{EnvironmentNode, NodeAddresses};
+use super::init::WrittenCluster;
+use super::nodes::{EnvironmentNode, NodeAddresses, read_authorities, tls_config};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -39,12 +42,24 @@ pub(super) struct NodeClient {
 impl NodeClient {
     pub(super) fn new(nodes: &NodeAddresses) -> Result<Self, CliError> {
         let (nodes, tls) = nodes.resolve(EnvironmentNode::load)?;
+        Self::with(nodes, tls, token()?)
+    }
+
+    /// Returns a client with the CA and the admin token in the cluster's directory. Without that token, it uses the environment's.
+    pub(super) fn of_written(cluster: &WrittenCluster) -> Result<Self, CliError> {
+        let authorities = read_authorities(&cluster.ca_file())?;
+        let file = cluster.admin_token_file();
+        let token = if file.exists() { token_in_file(&file)? } else { token()? };
+        Self::with(cluster.urls(), tls_config(ServerTrust::Authorities(Some(&authorities)), None)?, token)
+    }
+
+    fn with(nodes: Vec<String>, tls: ClientConfig, token: Option<String>) -> Result<Self, CliError> {
         let mut builder = Client::builder(&nodes)
             .timeout(TIMEOUT)
             .connect_timeout(CONNECT_TIMEOUT)
             .tls_config(tls)
             .follow_redirects();
-        if let Some(token) = token()? {
+        if let Some(token) = token {
             builder = builder.token(token.trim());
         }
         // `resolve` has checked all other settings, so an error of the builder must come from the token.

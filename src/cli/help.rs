@@ -7,7 +7,7 @@ use super::config::{SETTINGS, Setting};
 const GROUPS: [(&str, &[&str]); 5] = [
     ("Read and write keys", &["get", "set", "touch", "add", "delete", "keys", "conflicts", "watch", "receipt"]),
     ("Check a cluster", &["status", "members", "verify", "healthcheck"]),
-    ("Maintain a cluster", &["backup", "undo", "restore", "drain", "bootstrap", "reset-cluster-id"]),
+    ("Maintain a cluster", &["backup", "undo", "restore", "drain", "fence", "bootstrap", "reset-cluster-id"]),
     ("Set up a cluster", &["init", "token", "secret", "copy"]),
     ("Look things up", &["settings", "completions"]),
 ];

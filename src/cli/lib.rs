@@ -14,6 +14,7 @@ mod credentials;
 mod delete;
 mod drain;
 mod failure;
+mod fence;
 mod get;
 mod healthcheck;
 mod help;
@@ -142,6 +143,12 @@ pub enum CliCommand {
                       --undo), 1 some nodes still lack data, 2 wrong command line, 3 no answer or a refusal"
     )]
     Drain(drain::DrainArgs),
+    /// Makes all nodes reject writes, after a migration to another cluster
+    ///
+    /// Name all nodes, with --dir or --node. They still serve reads, and stay in their load balancers. The fence survives restarts,
+    /// and a wiped node takes it from its peers.
+    #[command(after_help = "Exit codes: 0 done at all nodes, 1 not done at some nodes, 2 wrong command line")]
+    Fence(fence::FenceArgs),
     /// Ends the loading of a node, so that a new cluster can start without some of its hosts
     ///
     /// A node with a new data directory refuses most requests until it has the data of a peer, or has heard that no node has any.
@@ -273,6 +280,7 @@ async fn execute(command: &CliCommand) -> Result<(), CliError> {
         CliCommand::Status(status) => status::run(status).await,
         CliCommand::Members(members) => members::run(members).await,
         CliCommand::Drain(drain) => drain::run(drain).await,
+        CliCommand::Fence(fence) => fence::run(fence).await,
         CliCommand::Bootstrap(node) => bootstrap::run(node).await,
         CliCommand::ResetClusterId(reset) => bootstrap::reset_cluster_id(reset),
         CliCommand::Watch(watch) => watch::run(watch).await,

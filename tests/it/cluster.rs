@@ -2,6 +2,7 @@
 
 mod cluster_ids;
 mod compression;
+mod fence;
 mod loading;
 mod members;
 mod observed;

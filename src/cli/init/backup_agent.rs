@@ -15,7 +15,7 @@ use crate::output;
 pub(super) const FOLDER: &str = "causeway-backup";
 pub(super) const UNIT: &str = "causeway-backup.service";
 pub(super) const VARIABLES: &str = "backup.env";
-const TOKEN: &str = "backup.token";
+pub(super) const TOKEN: &str = "backup.token";
 
 /// The files that the service reads.
 pub(super) const FILES: [&str; 3] = [VARIABLES, TOKEN, CA];
@@ -38,7 +38,7 @@ pub(super) fn new_token() -> Result<NewToken, CliError> {
 }
 
 /// Adds the folder's files to `plan`.
-pub(super) fn create(plan: &mut FilePlan, ca: &str, members: &[HostFolder], token: &NewToken) -> Result<(), CliError> {
+pub(super) fn create(plan: &mut FilePlan, ca: &str, members: &[HostFolder], token: &str) -> Result<(), CliError> {
     if members.iter().any(|member| member.name == Path::new(FOLDER)) {
         return Err(CliError::Usage(format!(
             "{FOLDER} names the backup's folder: use the host's full name or its address"
@@ -50,7 +50,7 @@ pub(super) fn create(plan: &mut FilePlan, ca: &str, members: &[HostFolder], toke
     plan.create(file(CA), ca);
     plan.create(file(UNIT), concat!(include_str!("follower.service"), include_str!("sandbox.service")));
     plan.create(file(COMPOSE), include_str!("follower.yml").replace("VERSION", env!("CARGO_PKG_VERSION")));
-    plan.create(file(TOKEN), &token.file);
+    plan.create(file(TOKEN), token);
     Ok(())
 }
 
@@ -60,7 +60,7 @@ pub(super) fn add(dir: &Path) -> Result<(), CliError> {
     members[0].settings.check_folders(dir, &members)?;
     let mut plan = FilePlan::new(dir);
     let token = new_token()?;
-    create(&mut plan, &read_text(&dir.join(members[0].file(CA)))?, &members, &token)?;
+    create(&mut plan, &read_text(&dir.join(members[0].file(CA)))?, &members, &token.file)?;
     for tokens in members.iter().map(|member| member.file(TOKENS)) {
         plan.replace(&tokens, format!("{}\n{}", read_text(&dir.join(&tokens))?.trim_end(), token.line));
     }

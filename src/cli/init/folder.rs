@@ -74,6 +74,15 @@ pub(super) struct MemberSettings {
     pub(super) own: OwnSettings,
 }
 
+/// The kinds of a host's databases, in the syntax of the settings.
+#[derive(PartialEq)]
+pub(super) struct WrittenKinds {
+    pub(super) ordered: String,
+    pub(super) needs_majority: bool,
+    pub(super) cache: String,
+    pub(super) sessions: String,
+}
+
 /// Returns the items of a list setting. Accepts the same forms as a node: a TOML array, a number, or a text with commas.
 fn items(setting: &Value) -> Vec<String> {
     let text = match &setting.kind {
@@ -112,6 +121,12 @@ impl MemberSettings {
         }
     }
 
+    /// Takes the settings that the user has added to `model`, apart from its shard map.
+    pub(super) fn with_added_of(self, mut model: Self) -> Self {
+        model.added.remove(SHARDS_KEY);
+        Self { added: model.added, ..self }
+    }
+
     /// Makes the cluster a shard. The shard map is treated like a setting that the user has added, so a host that joins later
     /// inherits it.
     pub(super) fn of_shard(mut self, name: &str, map: &ShardMap) -> Self {
@@ -135,7 +150,7 @@ impl MemberSettings {
         Ok(Self { added, own, ..Config::builder().add_source(file).build()?.try_deserialize()? })
     }
 
-    fn cluster(&self) -> &str {
+    pub(super) fn cluster(&self) -> &str {
         self.cluster.as_deref().unwrap_or("causeway")
     }
 
@@ -144,7 +159,16 @@ impl MemberSettings {
         if self.redis_ordered.kind == ValueKind::Nil { "all".to_owned() } else { databases_text(&self.redis_ordered) }
     }
 
-    fn cache_max_bytes(&self) -> String {
+    pub(super) fn kinds(&self) -> WrittenKinds {
+        WrittenKinds {
+            ordered: self.ordered_databases(),
+            needs_majority: self.redis_ordered_majority != 0,
+            cache: databases_text(&self.redis_cache),
+            sessions: databases_text(&self.redis_sessions),
+        }
+    }
+
+    pub(super) fn cache_max_bytes(&self) -> String {
         self.redis_cache_max_bytes.as_ref().map_or("1GiB".into(), Value::to_string)
     }
 

@@ -13,7 +13,9 @@ mod new_cluster;
 mod own_settings;
 mod plan;
 mod shard_set;
+mod successor;
 mod toml_list;
+mod written;
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -25,11 +27,13 @@ use causeway_util::text;
 use clap::Args;
 
 use self::authority::ClusterAuthority;
-use self::folder::{CA, COMPOSE, HostFolder, NODE_FILES, SECRET};
+use self::folder::{CA, COMPOSE, HostFolder, MemberSettings, NODE_FILES, SECRET};
 use self::host::SiteHost;
+use self::new_cluster::Credentials;
 use self::own_settings::NodePorts;
 use self::plan::FilePlan;
 use self::shard_set::NamedShard;
+pub(super) use self::written::WrittenCluster;
 use super::config::CACHE_BYTES;
 use super::failure::CliError;
 use super::output;
@@ -72,6 +76,9 @@ pub struct InitArgs {
     /// How long the hosts' certificates are valid
     #[arg(long, default_value_t = 730, value_parser = clap::value_parser!(u32).range(1..=3_650))]
     days: u32,
+    /// Takes the CA, the tokens, the kinds of databases and the other settings from the cluster or set of shards in this directory
+    #[arg(long, value_name = "OLD_DIR", conflicts_with_all = ["action", "ordered", "ordered_majority", "cache", "cache_max_bytes", "sessions"])]
+    like: Option<PathBuf>,
     // The next five options apply to a new cluster. An added host gets the settings of the others.
     /// The Redis databases with linearizable writes: all but caches and session databases, none, or a list such as 2 [default: all]
     #[arg(long, value_name = "DATABASES", value_parser = databases, conflicts_with = "action")]
@@ -141,7 +148,8 @@ pub(super) fn run(init: &InitArgs) -> Result<(), CliError> {
     } else if init.add_backup {
         backup_agent::add(&init.dir)
     } else if !init.shards.is_empty() {
-        shard_set::create(init)
+        let (init, settings, credentials) = basis(init)?;
+        shard_set::create(&init, &settings, &credentials)
     } else if hosts.is_empty() {
         Err(CliError::Usage("name the hosts, as in: causeway init a.example.com b.example.com".to_owned()))
     } else if init.add {
@@ -155,7 +163,16 @@ pub(super) fn run(init: &InitArgs) -> Result<(), CliError> {
         }
         membership::change(init, &old, &hosts)
     } else {
-        new_cluster::create(init, &hosts)
+        let (init, settings, credentials) = basis(init)?;
+        new_cluster::create(&init, &hosts, &settings, &credentials)
+    }
+}
+
+/// Returns the options, the settings and the credentials of a new cluster or set of shards.
+fn basis(init: &InitArgs) -> Result<(InitArgs, MemberSettings, Credentials), CliError> {
+    match &init.like {
+        Some(old) => successor::inherit(init, old),
+        None => Ok((init.clone(), MemberSettings::new_cluster(init), Credentials::generate()?)),
     }
 }
 

@@ -41,38 +41,42 @@ impl NewToken {
 
 /// The CA and the tokens by which clients and nodes trust each other.
 pub(super) struct Credentials {
-    authority: ClusterAuthority,
-    ca: String,
-    admin: NewToken,
-    app: NewToken,
-    backup: NewToken,
+    pub(super) authority: ClusterAuthority,
+    pub(super) ca: String,
+    pub(super) admin_token: String,
+    pub(super) app_token: String,
+    pub(super) backup_token: String,
+    /// The nodes' tokens file.
+    pub(super) tokens: String,
 }
 
 impl Credentials {
     pub(super) fn generate() -> Result<Self, CliError> {
         let (authority, ca) = ClusterAuthority::generate()?;
         let admin = NewToken::issue("admin", &["read", "write", "status", "admin"])?;
-        Ok(Self {
-            authority,
-            ca,
-            admin,
-            app: NewToken::issue("app", &["read", "write"])?,
-            backup: backup_agent::new_token()?,
-        })
+        let app = NewToken::issue("app", &["read", "write"])?;
+        let backup = backup_agent::new_token()?;
+        let tokens = [admin.line, app.line, backup.line].concat();
+        Ok(Self { authority, ca, admin_token: admin.file, app_token: app.file, backup_token: backup.file, tokens })
     }
 
     /// Adds the files that a client application needs, and a `.gitignore` that keeps the whole directory out of Git.
     pub(super) fn add_for_programs(&self, plan: &mut FilePlan) {
         plan.create(".gitignore", "*\n");
         plan.create(CA, &self.ca);
-        plan.create(APP_TOKEN, &self.app.file);
+        plan.create(APP_TOKEN, &self.app_token);
     }
 }
 
-pub(super) fn create(init: &InitArgs, hosts: &[SiteHost]) -> Result<(), CliError> {
+pub(super) fn create(
+    init: &InitArgs,
+    hosts: &[SiteHost],
+    settings: &MemberSettings,
+    credentials: &Credentials,
+) -> Result<(), CliError> {
     let dir = &init.dir;
     check_options(init, hosts.len())?;
-    plan_cluster(init, dir, &MemberSettings::new_cluster(init), hosts, &Credentials::generate()?)?.write()?;
+    plan_cluster(init, dir, settings, hosts, credentials)?.write()?;
     output::line(format!(
         "Copy each host's folder to it, {HOW_TO_START_NODE}\nThen, on this machine:\n  . {}\n  causeway status\n{}\n\
          Give a program the URLs of its site's host, with copies of {APP_TOKEN} and {CA}. The options are those of Django, Celery and redis-py:\n  \
@@ -115,17 +119,16 @@ pub(super) fn plan_cluster(
     hosts: &[SiteHost],
     credentials: &Credentials,
 ) -> Result<FilePlan, CliError> {
-    let Credentials { authority, ca, admin, app, backup } = credentials;
+    let Credentials { authority, ca, admin_token, backup_token, tokens, .. } = credentials;
     let secret = secrets::new_secret().map_err(|error| CliError::Failed(format!("no random bits: {error}")))?;
     let folders = settings.join(hosts, |host| own_settings::with_ports(host, init.ports))?;
     let mut plan = FilePlan::new(dir);
     credentials.add_for_programs(&mut plan);
     plan.create(CA_KEY, authority.key_pem());
-    plan.create(ADMIN_TOKEN, &admin.file);
+    plan.create(ADMIN_TOKEN, admin_token);
     plan.create(CLIENT_ENV, client_env::new(dir, &folders)?);
-    backup_agent::create(&mut plan, ca, &folders, backup)?;
-    let shared =
-        SharedFiles { ca: ca.clone(), secret, tokens: [admin, app, backup].map(|token| &*token.line).concat() };
+    backup_agent::create(&mut plan, ca, &folders, backup_token)?;
+    let shared = SharedFiles { ca: ca.clone(), secret, tokens: tokens.clone() };
     for folder in &folders {
         folder.create(&mut plan, &shared, authority.issue(folder, ca, init.days)?);
     }

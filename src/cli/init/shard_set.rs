@@ -48,12 +48,11 @@ pub(super) fn parse_address(text: &str) -> Result<(SiteHost, u16), String> {
     Ok((SiteHost::parse(host)?, port.parse().ok().filter(|port| *port != 0).ok_or_else(expected)?))
 }
 
-pub(super) fn create(init: &InitArgs) -> Result<(), CliError> {
+pub(super) fn create(init: &InitArgs, settings: &MemberSettings, credentials: &Credentials) -> Result<(), CliError> {
     let InitArgs { dir, shards, shard_address: (entrance, first_port), .. } = init;
     let sites = count_sites(shards)?;
     check_options(init, sites)?;
     let map = even_map(shards, entrance, *first_port)?;
-    let credentials = Credentials::generate()?;
     let mut common = FilePlan::new(dir);
     credentials.add_for_programs(&mut common);
     for site in 0..sites {
@@ -61,8 +60,8 @@ pub(super) fn create(init: &InitArgs) -> Result<(), CliError> {
     }
     let mut plans = vec![common];
     for NamedShard { name, hosts } in shards {
-        let settings = MemberSettings::new_cluster(init).of_shard(name, &map);
-        plans.push(plan_cluster(init, &dir.join(name), &settings, hosts, &credentials)?);
+        let settings = settings.clone().of_shard(name, &map);
+        plans.push(plan_cluster(init, &dir.join(name), &settings, hosts, credentials)?);
     }
     plans.iter().try_for_each(FilePlan::write)?;
     output::line(next_steps(init, &entrance.with_port(*first_port)))
@@ -97,11 +96,24 @@ fn haproxy_config(init: &InitArgs, site: usize, map: &ShardMap) -> String {
     let InitArgs { shards, shard_address: (entrance, _), ports: NodePorts { http, redis, .. }, .. } = init;
     let mut text = format!(include_str!("haproxy.template"), site = site + 1);
     for (NamedShard { name, hosts }, Shard { port, .. }) in shards.iter().zip(map.shards()) {
-        text += &format!("\nlisten {name}\n    bind {}\n", entrance.listen(*port));
+        let [mut servers, mut trackers, mut fallbacks] = [const { String::new() }; 3];
         for (index, host) in hosts.iter().enumerate().cycle().skip(site).take(hosts.len()) {
+            let server = format!("site{}", index + 1);
+            let address = host.with_port(*redis);
             let role = if index == site { "" } else { " backup" };
-            text += &format!("    server site{} {} port {http}{role}\n", index + 1, host.with_port(*redis));
+            servers += &format!("    server {server} {address} check port {http}{role}\n");
+            trackers += &format!("    server {server} {address} track {name}/{server}\n");
+            fallbacks += &format!("    server {server}-reads {address} check port {http} backup\n");
         }
+        text += &format!(
+            include_str!("haproxy_shard.template"),
+            name = name,
+            bind = entrance.listen(*port),
+            site = site + 1,
+            servers = servers,
+            trackers = trackers,
+            fallbacks = fallbacks
+        );
     }
     text
 }
@@ -113,7 +125,7 @@ fn next_steps(init: &InitArgs, address: &str) -> String {
     format!(
         "Each shard is a cluster, with the directory {dir}/SHARD. Copy each folder {dir}/SHARD/HOST to its host, \
          {HOW_TO_START_NODE}\n\
-         Check each shard on this machine:\n  . {dir}/SHARD/client.env\n  causeway status\n{console}\n\
+         Check all shards on this machine:\n  causeway status --dir {dir}\n{console}\n\
          Beside the programs of site N, run HAProxy with copies of haproxy-N.cfg and {CA}. Site 1 has the first host of each shard.\n\
          Give a program's client for Redis Cluster this URL, with copies of {APP_TOKEN} and {CA}:\n  \
          token=$(cat {APP_TOKEN})\n  \

@@ -3,6 +3,8 @@
 mod findings;
 mod view;
 
+use std::path::PathBuf;
+
 use causeway_client::{RawRequest, RawResponse};
 use clap::Args;
 use findings::FindingsAnswer;
@@ -11,8 +13,9 @@ pub(super) use view::age;
 
 use super::client::{EVENTS, NodeClient, parse};
 use super::failure::CliError;
+use super::init::WrittenCluster;
 use super::nodes::NodeAddresses;
-use super::output::{self, WAITING, escaped};
+use super::output::{self, BAD, WAITING, escaped};
 
 /// Moves the cursor to the upper left corner, and clears everything after it.
 const CLEAR: &[u8] = b"\x1b[H\x1b[J";
@@ -37,15 +40,52 @@ pub struct StatusArgs {
     /// Prints the nodes' reports in JSON, without the findings; with --watch, one line for each change
     #[arg(long)]
     json: bool,
+    /// Shows each shard of the set, or the cluster, in this directory of 'causeway init'
+    #[arg(long, conflicts_with = "watch")]
+    dir: Option<PathBuf>,
     #[command(flatten)]
     nodes: NodeAddresses,
 }
 
 pub(super) async fn run(status: &StatusArgs) -> Result<(), CliError> {
-    let client = NodeClient::new(&status.nodes)?;
-    if status.watch {
-        return watch(status, &client).await;
+    if let Some(dir) = &status.dir {
+        return show_set(status, &WrittenCluster::read_all(dir)?).await;
     }
+    let client = NodeClient::new(&status.nodes)?;
+    if status.watch { watch(status, &client).await } else { show_once(status, &client).await }
+}
+
+/// Shows all shards, even if some fail. The exit code is that of the worst.
+async fn show_set(status: &StatusArgs, shards: &[WrittenCluster]) -> Result<(), CliError> {
+    let mut problems = Vec::new();
+    let mut have_all_responded = true;
+    for (index, shard) in shards.iter().enumerate() {
+        let name = escaped(shard.name());
+        if !status.json {
+            // The exit code must show a failure, even if the output is closed.
+            let _ = output::line(format_args!("{}== {name}", if index == 0 { "" } else { "\n" }));
+        }
+        match show_once(status, &NodeClient::of_written(shard)?).await {
+            Ok(()) | Err(CliError::Closed) => {}
+            Err(error) => {
+                let has_responded = matches!(error, CliError::Negative(_));
+                if !has_responded && !status.json {
+                    let _ =
+                        output::line(format_args!("{BAD}The state is unknown: {}{BAD:#}", escaped(&error.to_string())));
+                }
+                have_all_responded &= has_responded;
+                problems.push(format!("{name}: {error}"));
+            }
+        }
+    }
+    match (problems.is_empty(), have_all_responded) {
+        (true, _) => Ok(()),
+        (false, true) => Err(CliError::Negative(problems.join("; "))),
+        (false, false) => Err(CliError::Failed(problems.join("; "))),
+    }
+}
+
+async fn show_once(status: &StatusArgs, client: &NodeClient) -> Result<(), CliError> {
     let answer = client.ask(&RawRequest::get("/cluster")).await?;
     let cluster: StatusAnswer = parse(&answer)?;
     if status.json && !status.check {

@@ -9,7 +9,7 @@ from typing import Any, NamedTuple
 
 from support import TIMEOUT_SECONDS, running
 
-HOSTS_PER_SITE = 3
+HOSTS_PER_SITE = 5
 
 
 class Site(NamedTuple):

@@ -40,9 +40,12 @@ LIBRARIES = ("redis-py", "valkey-glide", "phpredis", "Lettuce", "Jedis", "ioredi
 
 
 class ShardSet:
-    """Runs the nodes in a directory from `causeway init`. Shard N has the host N of each site."""
+    """Runs the nodes in a directory from `causeway init`. Shard N has the host `first_host + N` of each site."""
 
-    def __init__(self, directory: Path, sites: Sequence[Site], names: Sequence[str], stack: ExitStack) -> None:
+    def __init__(
+        self, directory: Path, sites: Sequence[Site], names: Sequence[str], stack: ExitStack, first_host: int = 0
+    ) -> None:
+        self._first_host = first_host
         self.directory = directory
         self.sites = sites
         self.names = names
@@ -55,8 +58,11 @@ class ShardSet:
         for site, shard in self._nodes:
             self.until_ready(site, shard)
 
+    def host(self, site: Site, shard: int) -> str:
+        return site.hosts[self._first_host + shard]
+
     def launch(self, site: Site, shard: int) -> None:
-        host = site.hosts[shard]
+        host = self.host(site, shard)
         folder = self.directory / self.names[shard] / host
         # The hosts of a site share its namespace, so a node must not listen at all addresses.
         settings = {
@@ -71,13 +77,16 @@ class ShardSet:
             self._nodes[site, shard] = self._stack.enter_context(node)
 
     def until_ready(self, site: Site, shard: int) -> None:
-        check = ["healthcheck", "--strict", "--wait", "60", "--node", f"https://{site.hosts[shard]}:8000"]
+        check = ["healthcheck", "--strict", "--wait", "60", "--node", f"https://{self.host(site, shard)}:8000"]
         site.run(binary(), *check, env=environment(CAUSEWAY_TLS_CA_FILE=f"{self.directory}/ca.pem"))
+
+    def kill(self, site: Site, shard: int) -> None:
+        self._nodes[site, shard].kill()
+        self._nodes[site, shard].wait()
 
     @contextmanager
     def killed(self, site: Site, shard: int) -> Iterator[None]:
-        self._nodes[site, shard].kill()
-        self._nodes[site, shard].wait()
+        self.kill(site, shard)
         try:
             yield
         finally:
@@ -98,7 +107,7 @@ class ShardSet:
         return site.run(*self.tool("redis-cli", "-c", "-p", str(PORTS[0]), *command))
 
     def ask_node(self, site: Site, shard: int, *command: str) -> str:
-        return site.run(*self.tool("redis-cli", "-h", site.hosts[shard], *command))
+        return site.run(*self.tool("redis-cli", "-h", self.host(site, shard), *command))
 
     def run_id(self, site: Site, shard: int) -> str:
         return str(re.findall(r"run_id:(\w+)", self.ask_node(site, shard, "INFO", "server"))[0])
@@ -133,7 +142,7 @@ class ShardSet:
             CAUSEWAY_TLS_CA_FILE=f"{self.directory}/ca.pem",
             CAUSEWAY_TOKEN_FILE=f"{self.directory}/{self.names[shard]}/admin.token",
         )
-        node = f"https://{site.hosts[shard]}:8000"
+        node = f"https://{self.host(site, shard)}:8000"
         until(lambda: "unreachable" in site.run(binary(), "status", "--node", node, env=variables) or None)
 
     def client_environment(self) -> dict[str, str]:
@@ -148,7 +157,7 @@ def environment(**variables: str) -> dict[str, str]:
 def running_shards(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ShardSet]:
     directory = tmp_path_factory.mktemp("shards") / "causeway-cluster"
     with two_sites() as (first, second), ExitStack() as stack:
-        options = [f"--shard={name}={a},{b}" for name, a, b in zip(SHARDS, first.hosts, second.hosts, strict=True)]
+        options = [f"--shard={name}={a},{b}" for name, a, b in zip(SHARDS, first.hosts, second.hosts, strict=False)]
         first.run(binary(), "init", "--dir", directory, *options, env=environment())
         shards = ShardSet(directory, (first, second), SHARDS, stack)
         shards.start_proxies()
@@ -290,35 +299,105 @@ def code_blocks(heading: str) -> list[str]:
     return [block.partition("\n")[2] for block in section.split("```")[1::2]]
 
 
-def test_commands_that_set_up_shards_work(tmp_path: Path) -> None:
-    init, proxy, session = code_blocks("Set up shards")
-    names = SHARDS[:2]
-    (tmp_path / "bin").mkdir()
-    (tmp_path / "bin/causeway").symlink_to(binary())
-    variables = environment(PATH=f"{tmp_path}/bin:{os.environ['PATH']}")
+class Operator:
+    """Types the page's commands at the first site."""
+
+    def __init__(self, directory: Path, sites: Sequence[Site], stack: ExitStack) -> None:
+        self.directory = directory
+        self.sites = sites
+        self.stack = stack
+        (directory / "bin").mkdir()
+        (directory / "bin/causeway").symlink_to(binary())
+        self.variables = environment(PATH=f"{directory}/bin:{os.environ['PATH']}")
+
+    def type_in(self, commands: str) -> str:
+        return self.sites[0].run("bash", "-ec", commands, cwd=self.directory, env=self.variables)
+
+    def attempt(self, commands: str) -> subprocess.CompletedProcess[str]:
+        return self.sites[0].attempt("bash", "-ec", commands, cwd=self.directory, env=self.variables)
+
+    def set_up(self, init: str, name: str, shards: Sequence[str], first_host: int = 0) -> ShardSet:
+        for letter, site in zip("ab", self.sites, strict=True):
+            for shard, host in zip(shards, site.hosts[first_host:], strict=False):
+                init = init.replace(f"{shard}.{letter}.example.com", host)
+        self.type_in(init)
+        return ShardSet(self.directory / name, self.sites, shards, self.stack, first_host)
+
+    def start_proxy(self, commands: str, pid_file: str) -> str:
+        printed = self.type_in(commands)
+        self.stack.callback(os.kill, int((self.directory / pid_file).read_text()), signal.SIGTERM)
+        return printed
+
+
+@pytest.fixture
+def two_shards(tmp_path: Path) -> Iterator[tuple[Operator, ShardSet]]:
+    init, proxy, _ = code_blocks("Set up shards")
     with two_sites() as sites, ExitStack() as stack:
-
-        def type_in(commands: str) -> str:
-            return sites[0].run("bash", "-ec", commands, cwd=tmp_path, env=variables)
-
-        for letter, site in zip("ab", sites, strict=True):
-            for name, host in zip(names, site.hosts, strict=False):
-                init = init.replace(f"{name}.{letter}.example.com", host)
-        type_in(init)
-        shards = ShardSet(tmp_path / "causeway-cluster", sites, names, stack)
-        documented_map = re.findall(r"CAUSEWAY_REDIS_SHARDS=(\S+)", PAGE)[0]
-        assert f'"{documented_map}"' in (shards.directory / "one" / sites[0].hosts[0] / "causeway.toml").read_text()
-
-        type_in(proxy)
-        stack.callback(os.kill, int((tmp_path / "haproxy.pid").read_text()), signal.SIGTERM)
-        for shard in range(len(names)):
+        operator = Operator(tmp_path, sites, stack)
+        shards = operator.set_up(init, "causeway-cluster", SHARDS[:2])
+        operator.start_proxy(proxy, "haproxy.pid")
+        for shard in range(2):
             shards.until_led_to(sites[0], shard, sites[0])
+        yield operator, shards
 
-        lines = session.splitlines()
-        commands = [line.removeprefix("$ ") for line in lines if line.startswith("$ ")]
-        # With this option, redis-cli prints what it would print to a terminal.
-        printed = type_in("\n".join(commands).replace("redis-cli", "redis-cli --no-raw"))
-        assert printed.splitlines() == [line for line in lines if not line.startswith("$ ")]
+
+def test_commands_that_set_up_shards_work(two_shards: tuple[Operator, ShardSet]) -> None:
+    operator, shards = two_shards
+    documented_map = re.findall(r"CAUSEWAY_REDIS_SHARDS=(\S+)", PAGE)[0]
+    assert f'"{documented_map}"' in (shards.directory / "one" / shards.sites[0].hosts[0] / "causeway.toml").read_text()
+
+    lines = code_blocks("Set up shards")[2].splitlines()
+    commands = [line.removeprefix("$ ") for line in lines if line.startswith("$ ")]
+    # With this option, redis-cli prints what it would print to a terminal.
+    printed = operator.type_in("\n".join(commands).replace("redis-cli", "redis-cli --no-raw"))
+    assert printed.splitlines() == [line for line in lines if not line.startswith("$ ")]
+
+
+def test_status_covers_all_shards(two_shards: tuple[Operator, ShardSet]) -> None:
+    operator, shards = two_shards
+    check = "causeway status --dir causeway-cluster --check"
+    until(lambda: operator.attempt(check).returncode == 0 or None)
+    shards.kill(shards.sites[1], 1)
+    failed = until(lambda: result if (result := operator.attempt(check)).returncode else None)
+    assert failed.returncode == 1 and "two: the cluster has" in failed.stderr, failed
+    shards.kill(shards.sites[0], 1)
+    down = operator.attempt("causeway status --dir causeway-cluster")
+    assert down.returncode == 3 and "== one\n" in down.stdout and "== two\nThe state is unknown" in down.stdout, down
+    fence = operator.attempt("causeway fence --dir causeway-cluster")
+    assert fence.returncode == 1 and "only 2 nodes fenced" in fence.stderr, fence
+
+
+def test_resizing_changes_only_the_address(two_shards: tuple[Operator, ShardSet]) -> None:
+    operator, old = two_shards
+    site = old.sites[0]
+    init, proxy, copies, fence, end = code_blocks("Resize, or move in")
+
+    def application(port: int, commands: str) -> list[str]:
+        """Has only the old set's token and CA."""
+        lines = site.run(*old.tool("redis-cli", "-c", "-p", str(port)), input=commands).splitlines()
+        return [line for line in lines if line and not line.startswith("-> Redirected")]
+
+    keys = [f"cart:{number}" for number in range(200)]
+    assert application(7001, "".join(f"SET {key} {key}\n" for key in keys[:100])) == ["OK"] * 100
+    operator.set_up(init, "new", ("red", "green", "blue"), first_host=2)
+    assert operator.start_proxy(proxy, "new.pid").count("== ") == 3
+    pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE}
+    with site.running("bash", cwd=operator.directory, env=operator.variables, **pipes) as shell:
+        # The trap ends the copies if the test fails.
+        print("trap 'jobs -p | xargs -r kill -KILL' EXIT", copies, sep="\n", file=shell.stdin, flush=True)
+
+        def logs() -> list[str]:
+            return [log.read_text() for log in operator.directory.glob("copy-*.log")]
+
+        until(lambda: sum("following: " in log for log in logs()) == 4 or None)
+        assert application(7001, "".join(f"SET {key} {key}\n" for key in keys[100:])) == ["OK"] * 100
+        printed, _ = shell.communicate(fence + end, timeout=TIMEOUT_SECONDS)
+        assert printed == "4 nodes fenced\ncomplete\n", logs()
+
+    assert application(7101, "".join(f"GET {key}\n" for key in keys) + "SET cart:7 new\n") == [*keys, "OK"]
+    assert "fenced" in application(7001, "SET cart:7 forgotten\n")[0]
+    operator.type_in(f"{fence.strip()} --undo")
+    assert application(7001, "GET cart:7\nSET cart:7 back\n") == ["cart:7", "OK"]
 
 
 @pytest.fixture

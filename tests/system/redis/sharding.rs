@@ -1,4 +1,4 @@
-//! Runs the recipe of docs/redis/sharding.md for resizing. `tests/suites/redis/test_shards.py` has the rest of the page.
+//! Runs the copies with which docs/redis/sharding.md resizes a set. `tests/suites/redis/test_shards.py` types the whole page.
 
 use std::fs;
 use std::io::Write;
@@ -43,9 +43,10 @@ fn logs_in(directory: &Path) -> Vec<String> {
 
 /// Types the page's commands, while a program writes to the old set. All keys must then be in the new set, each in its shard.
 async fn resize(old: &[u16], new: &[u16], options: &str) {
-    let section = PAGE.split("\n## Resize, or move in\n").nth(1).unwrap().split("\n## ").next().unwrap();
-    let [begin, end] = [1, 2].map(|at| section.split("```sh\n").nth(at).unwrap().split("```").next().unwrap());
-    let begin = begin.replace("redis://127.0.0.1:7001", &url(old[0])).replace("redis://127.0.0.1:7101", &url(new[0]));
+    let line = |start: &str| PAGE.lines().map(str::trim).find(|line| line.starts_with(start)).unwrap();
+    let begin = [line("causeway copy --pairs"), line("pids=")].join("\n");
+    let begin = begin.replace("rediss://127.0.0.1:7001", &url(old[0])).replace("rediss://127.0.0.1:7101", &url(new[0]));
+    let end = line("result=");
     let directory = TempDir::new().unwrap();
     let programs = Path::new(causeway().get_program()).parent().unwrap().to_owned();
     let mut shell = Command::new("bash");

@@ -1,5 +1,7 @@
 //! Runs the HAProxy recipe of docs/redis/overview.md in front of three nodes.
 
+mod availability;
+
 use std::collections::BTreeSet;
 use std::convert::identity;
 use std::fs;
@@ -22,7 +24,8 @@ fn on_loopback(port: u16) -> String {
 }
 
 struct Haproxy {
-    _process: KillOnDrop,
+    process: KillOnDrop,
+    config: String,
     port: u16,
     directory: TempDir,
 }
@@ -30,16 +33,22 @@ struct Haproxy {
 impl Haproxy {
     /// Starts the recipe with these addresses of nodes, after a change.
     fn start(nodes: [String; 3], change: impl FnOnce(String) -> String) -> Self {
-        let (directory, [port]) = (TempDir::new().unwrap(), free_ports());
+        let [port] = free_ports();
         let mut recipe = block(0).replace("127.0.0.1:6379", &format!("127.0.0.1:{port}"));
         for (node, address) in nodes.iter().enumerate() {
             recipe = recipe.replace(&format!("node{node}:6379"), address);
         }
+        Self::run(change(recipe), port, &[])
+    }
+
+    fn run(config: String, port: u16, options: &[&str]) -> Self {
+        let directory = TempDir::new().unwrap();
         let file = directory.path().join("haproxy.cfg");
-        fs::write(&file, change(recipe)).unwrap();
+        fs::write(&file, &config).unwrap();
         let log = fs::File::create(directory.path().join("log")).unwrap();
-        let child = Command::new("haproxy").args(["-db", "-f"]).arg(file).stderr(log).spawn();
-        Self { _process: KillOnDrop(child.expect("haproxy is missing: tests/run tools gets it")), port, directory }
+        let child = Command::new("haproxy").args(["-db", "-f"]).arg(file).args(options).stderr(log).spawn();
+        let process = KillOnDrop(child.expect("haproxy is missing: tests/run tools gets it"));
+        Self { process, config, port, directory }
     }
 
     fn log(&self) -> String {

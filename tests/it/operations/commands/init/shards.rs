@@ -24,8 +24,59 @@ fn shards_share_the_map_the_authority_and_the_tokens_but_no_secret() {
         assert_eq!(place.read(&format!("{shard}/app.token")), place.read("app.token"));
     }
     let second_site = place.read("haproxy-2.cfg");
-    let section = "listen two\n    bind 127.0.0.1:7002\n    server site2 b2:6379 port 8000\n    server site1 a2:6379 port 8000 backup\n";
-    assert!(second_site.contains(section), "{second_site}");
+    let servers = "    server site2 b2:6379 check port 8000\n    server site1 a2:6379 check port 8000 backup\n";
+    assert!(
+        second_site.contains("listen two\n    bind 127.0.0.1:7002\n") && second_site.contains(servers),
+        "{second_site}"
+    );
+}
+
+const SUCCESSOR: [&str; 4] =
+    ["--like=causeway-cluster", "--dir=causeway-cluster/.new", "--shard=red=c1,d1", "--shard=blue=c2,d2"];
+
+#[test]
+fn successor_has_the_authority_the_tokens_and_the_settings_of_a_set_or_a_cluster() {
+    let cluster = ["a1", "b1", "--sessions=0"];
+    for (old, first, hosts) in [(&SET[..], "one/", "*/*"), (&cluster, "", "*")] {
+        let place = InitDirectory::with(&[old, &["--cache=1", "--cache-max-bytes=2MiB"]].concat());
+        place.shell(&format!("causeway token shop --scope read --add-to causeway-cluster/{hosts}/tokens")).printed();
+        place.shell(&format!("sed -i '1i max_key_bytes = 99' causeway-cluster/{hosts}/causeway.toml")).printed();
+        place.init_succeeds(&[&SUCCESSOR[..], &["--shard-address=127.0.0.1:7004"]].concat());
+        for file in ["ca.pem", "app.token", "admin.token", "causeway-backup/backup.token"] {
+            assert_eq!(place.read(&format!(".new/blue/{file}")), place.read(&format!("{first}{file}")), "{file}");
+        }
+        assert_eq!(place.read(".new/blue/d2/tokens"), place.read(&format!("{first}a1/tokens")));
+        assert_ne!(place.read(".new/red/c1/secret"), place.read(&format!("{first}a1/secret")));
+        place.shell("openssl verify -CAfile causeway-cluster/ca.pem causeway-cluster/.new/blue/d2/node.pem").printed();
+        let config = place.read(".new/blue/d2/causeway.toml");
+        for line in [
+            r#"redis_sessions = "0""#,
+            r#"redis_cache = "1""#,
+            r#"redis_cache_max_bytes = "2097152""#,
+            r#"max_key_bytes = "99""#,
+            r#"redis_shards = "red=127.0.0.1:7004/0-8191,blue=127.0.0.1:7005/8192-16383""#,
+        ] {
+            assert!(config.lines().any(|found| found == line), "{line} in {config}");
+        }
+    }
+}
+
+#[test]
+fn unclear_predecessor_writes_nothing() {
+    let place = InitDirectory::with(&SET);
+    let expect_failure = |option: &str, cause: &str| {
+        let run = place.init(&[&SUCCESSOR[..], &[option]].concat());
+        assert!(run.code != Some(0) && run.err.contains(cause) && !place.path(".new").exists(), "{cause}: {run:?}");
+    };
+    let free = "--shard-address=127.0.0.1:7101";
+    expect_failure("--shard-address=127.0.0.1:7003", "another --shard-address");
+    expect_failure("--cache=1", "cannot be used with");
+    place.edit("two/b2/causeway.toml", r#"redis_sessions = "0""#, r#"redis_sessions = "3""#);
+    expect_failure(free, "kinds of databases");
+    place.shell("causeway token shop --scope read --add-to causeway-cluster/three/a3/tokens").printed();
+    expect_failure(free, "different tokens");
+    place.shell("rm -r causeway-cluster/three").printed();
+    expect_failure(free, "three has no folder");
 }
 
 #[test]
