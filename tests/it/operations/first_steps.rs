@@ -1,11 +1,13 @@
 //! What a person meets first: the terminal, the way to a trace, the latest writes, and the checks of common tools.
 
+use std::fs;
 use std::io::{Read, Write};
 use std::net::TcpStream;
 
+use causeway_protocol::format::identity;
 use causeway_testkit::otlp::Collector;
-use causeway_testkit::redis::{RedisNode, encode, is_error};
-use causeway_testkit::{Launch, ask, send, send_ok};
+use causeway_testkit::redis::{RedisNode, encode, fill, is_error};
+use causeway_testkit::{Launch, WORK_TIMEOUT, ask, send, send_ok, until_within};
 use reqwest::Method;
 use serde_json::json;
 
@@ -41,6 +43,26 @@ async fn short_log_of_a_start_ends_with_both_addresses() {
     node.process.until_logged(" WARN  a limit refused").await;
     let log = node.process.log();
     assert!(log.contains(" setting=") && !log.contains('\x1b') && log.lines().all(|line| &line[2..3] == ":"), "{log}");
+}
+
+/// `releases.rs` checks that a node does log this for a directory with the data of an older release.
+#[tokio::test]
+async fn new_node_does_not_log_a_raised_format() {
+    const COMPRESSED_FORMAT: u32 = 13;
+    let node = RedisNode::start(&[]).await;
+    let identity_file = node.launch.data_dir(0).join("identity");
+    let stored_format = || identity::decode(&fs::read(&identity_file).unwrap()).unwrap().format;
+    // Many tombstones cause a flush, and the first compressed table raises the format.
+    let is_raised = async || {
+        fill(&mut node.client(), "MSET", "deleted# v", 2_000);
+        fill(&mut node.client(), "DEL", "deleted#", 2_000);
+        (stored_format() >= COMPRESSED_FORMAT).then_some(())
+    };
+    until_within(WORK_TIMEOUT, is_raised, async || node.process.log()).await;
+    let log_path = node.process.log_path();
+    assert!(node.process.terminate().await.success());
+    let log = fs::read_to_string(log_path).unwrap();
+    assert!(log.contains("causeway runs") && !log.contains("raised the format"), "{log}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -39,6 +39,8 @@ pub(crate) struct LockedDirectory {
     pub(super) identity: Mutex<StoredIdentity>,
     /// Held while the identity file is written, so that readers of `identity` never wait for the disk.
     updating: Mutex<()>,
+    /// Whether this process has found the directory unused. No older release has then written to it.
+    pub(super) was_unused: bool,
     /// Whether the options allow compressed tables, and all members could open them.
     pub(super) may_begin_compression: AtomicBool,
     pub(super) waits: Arc<DiskWaits>,
@@ -55,7 +57,9 @@ pub(super) fn claim(path: &Path, identity: &StoreIdentity) -> Result<LockedDirec
     // Checks before the lock file is created, so that a rejected directory stays unchanged.
     check(path, identity)?;
     let lock = lock(path)?;
-    let stored = match check(path, identity)? {
+    let existing = check(path, identity)?;
+    let was_unused = existing.is_none();
+    let stored = match existing {
         Some(found) => {
             remove_restored(path).map_err(|error| io_error(path, error))?;
             if let Some(file) = redis_file(path) {
@@ -70,6 +74,7 @@ pub(super) fn claim(path: &Path, identity: &StoreIdentity) -> Result<LockedDirec
         path: path.to_owned(),
         identity: Mutex::new(stored),
         updating: Mutex::default(),
+        was_unused,
         may_begin_compression: AtomicBool::new(false),
         read_speed: ReadSpeed::new(waits.clone()).into(),
         waits,

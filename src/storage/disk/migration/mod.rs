@@ -162,16 +162,20 @@ impl LockedDirectory {
     }
 
     /// Raises the directory to `format`. Does nothing if the directory already has this format or a newer one.
+    ///
+    /// The log line tells an operator that a rollback is no longer possible. A new node has no release to roll back to, and logs nothing.
     fn raise_format(&self, format: &DirectoryFormat) -> io::Result<()> {
         let DirectoryFormat { number: to, first_release, .. } = *format;
         let from = self.identity.lock().format;
         if from < to {
             self.update(|identity| identity.format = identity.format.max(to))?;
-            tracing::info!(
-                from,
-                to,
-                "raised the format of the data directory: releases before {first_release} can't open it"
-            );
+            if !self.was_unused {
+                tracing::info!(
+                    from,
+                    to,
+                    "raised the format of the data directory: releases before {first_release} can't open it"
+                );
+            }
         }
         Ok(())
     }

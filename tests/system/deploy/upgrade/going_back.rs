@@ -1,5 +1,8 @@
 //! The release before this one opens directories that only this version has written.
 
+use std::fs;
+
+use causeway_protocol::format::identity;
 use causeway_testkit::redis::copy::add_entries;
 use causeway_testkit::redis::ordered::until_primary_among;
 use causeway_testkit::redis::{
@@ -101,19 +104,20 @@ async fn write_table(cluster: &Cluster, port: u16) {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs the binary of a release"]
 async fn node_compresses_only_after_the_last_member_is_upgraded() {
-    const RAISED: &str = "releases before 0.9.0 can't open it";
     let previous = previous();
     let (mut cluster, ports) = cluster_with(|id, launch| launch.of((id == 2).then_some(&previous))).await;
     for _ in 0..3 {
         write_table(&cluster, ports[0]).await;
     }
-    assert_eq!(cluster.nodes[0].times_logged(RAISED), 0);
+    let identity_file = cluster.launches[0].data_dir(0).join("identity");
+    let stored_format = || identity::decode(&fs::read(&identity_file).unwrap()).unwrap().format;
+    assert_eq!(stored_format(), 12);
 
     cluster.launches[2] = cluster.launches[2].clone().of(None);
     cluster.restart(2).await;
     let is_raised = async || {
         write_table(&cluster, ports[0]).await;
-        (cluster.nodes[0].times_logged(RAISED) > 0).then_some(())
+        (stored_format() == 13).then_some(())
     };
     until(is_raised, async || cluster.nodes[0].log()).await;
     assert!(cluster.nodes.remove(0).terminate().await.success());
