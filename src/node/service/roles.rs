@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use causeway_consensus::{ConsensusGroup, PeerNews};
 use causeway_protocol::causality::NodeId;
+use causeway_protocol::format::group::reports::GroupState;
 use causeway_protocol::format::role::{ClientAddress, OrderedSettings, RoleReport, SentinelDemand};
 use causeway_protocol::replica::LinkId;
 use causeway_protocol::roles::{Directory, Fitness, RoleChoice};
@@ -132,8 +133,8 @@ impl Roles {
     /// this node's report for its peers.
     pub(crate) fn choose(&self, change: impl FnOnce(&mut RoleChoice)) -> RoleReport {
         let mut choice = self.choice.lock();
+        let before = primary_in_use(choice.report());
         change(&mut choice);
-        let before = choice.report().primary;
         let now = self.views.mono_time();
         let is_unavailable = self.ordered().is_some_and(|ordered| self.follow_group(ordered, &mut choice));
         let fitness = match self.health.fitness() {
@@ -145,7 +146,7 @@ impl Roles {
         choice.decide(now, fitness);
         let report = choice.report();
         let directory = choice.directory();
-        if let Some(primary) = report.primary.filter(|primary| Some(*primary) != before) {
+        if let Some(primary) = primary_in_use(report).filter(|primary| Some(*primary) != before) {
             tracing::info!(term = report.term, "node {primary} is the primary");
         }
         self.directory.send_if_modified(|published| {
@@ -171,6 +172,13 @@ impl Roles {
         }
         group.is_unavailable
     }
+}
+
+/// Returns the primary if it matters to clients: the node runs Raft with its peers, or a Sentinel client has asked some node for the
+/// name `primary`. Nodes also choose a primary before that, but the log would make a leaderless cluster look as if it had a leader.
+fn primary_in_use(report: &RoleReport) -> Option<u32> {
+    let runs_raft = report.voter.as_ref().is_some_and(|voter| voter.group_state != GroupState::Alone);
+    report.primary.filter(|_| runs_raft || report.demand == SentinelDemand::Primary)
 }
 
 fn shares_address(directory: &Directory) -> bool {

@@ -1,6 +1,6 @@
 //! Nodes as Redis Sentinels. tests/suites/redis has the libraries of other languages.
 
-use causeway_testkit::redis::ordered::{MAJORITY, ORDERED};
+use causeway_testkit::redis::ordered::{MAJORITY, ORDERED, until_named};
 use causeway_testkit::redis::{ACTIVE_ACTIVE, Client, RedisNode, cluster, with_all, with_port};
 use causeway_testkit::{Cluster, ask, free_ports, until};
 use redis::TypedCommands;
@@ -96,6 +96,21 @@ impl Sentinels {
 
 fn others(node: usize) -> Vec<usize> {
     (0..3).filter(|other| *other != node).collect()
+}
+
+#[tokio::test]
+async fn without_raft_the_log_names_the_primary_only_for_sentinel_clients() {
+    let address = ("CAUSEWAY_REDIS_ADVERTISE", "localhost:6379");
+    // With the default settings, a single node has ordered databases, but needs no Raft.
+    for settings in [vec![address], vec![address, ACTIVE_ACTIVE]] {
+        let node = RedisNode::start(&settings).await;
+        let is_primary = async || (node.process.api.metric("causeway_primary").await == Some(1.0)).then_some(());
+        until(is_primary, async || node.process.log()).await;
+        assert_eq!(node.process.times_logged("is the primary"), 0);
+
+        node.client().pipeline("SENTINEL get-master-addr-by-name primary");
+        assert_eq!(until_named(&node.process, |_| true).await, 0);
+    }
 }
 
 #[tokio::test]
