@@ -42,9 +42,9 @@ class Settings:
     def __post_init__(self) -> None:
         check_timeout(self.timeout)
         if min(self.attempt_timeout, self.connect_timeout) <= 0 or self.wait < 0:
-            raise ValueError("timeouts must be more than nothing, and wait not less")
+            raise ValueError("timeouts must be greater than 0, and wait must not be negative")
         if self.token is not None and not _VISIBLE.fullmatch(self.token):
-            raise ValueError("the token has characters that no token has, such as a space or the end of a line")
+            raise ValueError("the token has invalid characters, such as a space or a line break")
 
     def deadline(self, timeout: float | None) -> float:
         """Tell when a call that begins now must have ended."""
@@ -73,7 +73,7 @@ def check_timeout(timeout: float) -> None:
 def check_header(what: str, text: str, problem: str) -> None:
     """Refuse what can't stand in a header, with the problem that a node would answer."""
     if not _VISIBLE.fullmatch(text):
-        members = {"type": problem, "title": f"{what} has characters that it can't have"}
+        members = {"type": problem, "title": f"{what} has invalid characters"}
         raise errors.problem("this client", 400, members)
 
 
@@ -208,7 +208,7 @@ def _handle_outcome(settings: Settings, tries: Tries, call: Call, node: str, out
             tries.pinned = node
         return None
     if not isinstance(outcome, Answer):
-        raise TypeError(f"an answer was expected, not {outcome!r}")
+        raise TypeError(f"a response was expected, not {outcome!r}")
     if outcome.status in _OK:
         settings.nodes.works(node, write=is_write)
         return outcome

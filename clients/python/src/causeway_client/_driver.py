@@ -50,7 +50,7 @@ async def _send(request: Request, transport: Transport, clock: Clock) -> Outcome
         while chunk := await transport.read(request.answer_within):
             chunks.append(chunk)
             if clock() > request.deadline:
-                return Failure(sent=True, reason="the answer did not come whole in time", silent=True)
+                return Failure(sent=True, reason="timed out while reading the response", silent=True)
         return Answer(status, headers, b"".join(chunks))
     except TransferError as error:
         return error.failure

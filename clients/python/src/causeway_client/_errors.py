@@ -30,7 +30,7 @@ class Unreachable(CausewayError):
     def __init__(self, reasons: Mapping[str, str]) -> None:
         self.reasons = dict(reasons)
         told = "; ".join(f"{node}: {reason}" for node, reason in self.reasons.items())
-        super().__init__(f"no node answers: {told}")
+        super().__init__(f"no node responds: {told}")
 
 
 class OutcomeUnknown(CausewayError):
@@ -48,7 +48,7 @@ class OutcomeUnknown(CausewayError):
         self.node = node
         self.idempotency_key = idempotency_key
         self.values = dict(values)
-        super().__init__(f"whether the write was made at {node} is unknown: {reason}")
+        super().__init__(f"the outcome of the write at {node} is unknown: {reason}")
 
 
 class BadAnswer(CausewayError):

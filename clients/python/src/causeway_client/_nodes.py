@@ -42,7 +42,7 @@ class Nodes:
         self.addresses = {url.rstrip("/"): _address(url) for url in given}
         self.urls = tuple(self.addresses)
         if not self.urls:
-            raise ValueError("no node is given")
+            raise ValueError("no nodes are configured")
         self._away: dict[tuple[str, bool], tuple[float, int]] = {}
 
     def order(self, home: str | None, now: float, *, write: bool) -> list[str]:
@@ -136,4 +136,4 @@ class Tries:
 
     def reason(self) -> str:
         """Tell why the node that alone may be asked does not say."""
-        return str(self._reasons.get(self.pinned or "", "no answer in time"))
+        return str(self._reasons.get(self.pinned or "", "no response in time"))

@@ -65,7 +65,7 @@ class SessionCore:
         while left:
             shown = yield from self._read(left, deadline, binary=binary)
             if not shown:
-                raise errors.BadAnswer(f"{self.home} shows none of the keys that it was asked for")
+                raise errors.BadAnswer(f"{self.home} returned none of the requested keys")
             for siblings in shown:
                 found[siblings.key] = siblings
             left = [key for key in left if key not in found]
@@ -173,7 +173,7 @@ class SessionCore:
     def _read_to_merge(self, key: str, options: WriteOptions, deadline: float) -> Program[Siblings]:
         shown = yield from self._read([key], deadline, options.wait)
         if len(shown) != 1:
-            raise errors.BadAnswer(f"{self.home} shows {len(shown)} keys, asked for one")
+            raise errors.BadAnswer(f"{self.home} returned {len(shown)} keys instead of one")
         if shown[0].left_out:
             raise errors.SiblingsLeftOut(key, shown[0].left_out)
         return shown[0]
@@ -248,7 +248,7 @@ class SessionCore:
         if deferred and call.write is None:
             answer, deferred = yield from self._repeat_with_deferred(call, self.home, answer, deferred, deadline)
         if CONTEXT_HEADER not in answer.headers:
-            raise errors.BadAnswer(f"the answer of {self.home} has no causal context")
+            raise errors.BadAnswer(f"the response of {self.home} has no causal context")
         self.context = _SEPARATOR.join([answer.headers[CONTEXT_HEADER], *deferred])
         return answer
 
@@ -288,4 +288,4 @@ def _from_json(answer: Answer, parse: Callable[[Mapping[str, Any]], Result]) -> 
     try:
         return parse(json.loads(answer.body.decode()))
     except (ValueError, KeyError, TypeError) as error:
-        raise errors.BadAnswer(f"an answer is not as a node's: {error!r}") from error
+        raise errors.BadAnswer(f"invalid response: {error!r}") from error

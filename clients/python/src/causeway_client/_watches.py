@@ -96,7 +96,7 @@ class WatchCore:
                     tries = self._tries()
                 if ended is not StreamEnd.RESET:
                     # A pause keeps it from asking again and again.
-                    tries.failed(node, Failure(sent=True, reason="the watch broke off"))
+                    tries.failed(node, Failure(sent=True, reason="the watch was interrupted"))
             elif isinstance(outcome, Answer) and outcome.status == _GONE:
                 yield from self._reset()
             else:
@@ -134,7 +134,7 @@ class WatchCore:
             tries.failed(node, outcome)
             return
         if not isinstance(outcome, Answer):
-            raise TypeError(f"an answer was expected, not {outcome!r}")
+            raise TypeError(f"a response was expected, not {outcome!r}")
         problem = errors.problem(node, outcome.status, members_of(outcome))
         if judge(outcome, problem, write=False) is Verdict.REFUSED:
             raise problem
@@ -183,7 +183,7 @@ class WatchCore:
                 was_fresh, self.fresh = self.fresh, False
                 return event if was_fresh else None
         except (ValueError, KeyError, TypeError) as error:
-            raise errors.BadAnswer(f"an event of {node} is not as a node's: {error!r}") from error
+            raise errors.BadAnswer(f"an event of {node} is invalid: {error!r}") from error
         # Others may come with a later version.
         return None
 
