@@ -1,8 +1,8 @@
 # Three nodes, Jaeger and an optional Prometheus on one host. Start them with `docker compose up`; docker-compose 1.29 works, too.
 # If images can't be pulled, use `deploy/up`.
 #
-# Two networks, so that `docker network disconnect replication node0` cuts a node off from its peers and from
-# nothing else:
+# Two networks, so that `docker network disconnect replication node0` partitions a node from its peers, but not
+# from its clients:
 #   edge         the published ports, and the connection to Jaeger
 #   replication  internal, for peers only. Their names, CONTAINER.NETWORK, resolve only inside this network,
 #                so peers can't reach a disconnected node through `edge`

@@ -34,7 +34,7 @@ need_docker() {
     "or run a node without containers: cargo run --release -- 0 8000 '8000'"
   local answer
   answer=$(docker version --format '{{.Server.Version}}' 2>&1) ||
-    fail "Docker's daemon doesn't answer: ${answer##*$'\n'}" \
+    fail "Docker's daemon is unreachable: ${answer##*$'\n'}" \
     "Is it running, and may this user talk to it (as root, or in the group docker)?"
 }
 

@@ -173,7 +173,7 @@ services:
       <<: *deploy
       placement: {constraints: [node.labels.causeway.node2 == true]}
 
-# Attachable, so that `docker network disconnect` can cut a node off, and standalone containers can be clients.
+# Attachable, so that `docker network disconnect` can partition a node, and standalone containers can be clients.
 networks:
   edge:
     name: ${CAUSEWAY_EDGE_NETWORK:-edge}

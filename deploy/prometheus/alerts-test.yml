@@ -57,8 +57,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, job: causeway, instance: a}
             exp_annotations:
-              summary: "a does not answer"
-              description: "The others take reads and writes; what only this node has arrives when it is back."
+              summary: "a is unreachable"
+              description: "The other nodes accept reads and writes. Writes that only this node has replicate when it is back."
               runbook: docs/help/troubleshooting.md#findings
       - alertname: CausewayReadOnly
         eval_time: 1m
@@ -66,7 +66,7 @@ tests:
           - exp_labels: {severity: critical, instance: b}
             exp_annotations:
               summary: "b is read-only"
-              description: "A commit failed. It takes no writes and no ops of peers until it is restarted."
+              description: "A commit failed. The node rejects writes and the ops of its peers until it is restarted."
               runbook: docs/help/troubleshooting.md#findings
 
   # In Kubernetes, targets are pods. A deleted pod is no longer a target, and a recreated pod has a new address.
@@ -93,13 +93,13 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, job: causeway, namespace: a, peer: node1}
             exp_annotations:
-              summary: "node1 does not answer"
-              description: "The others take reads and writes; what only this node has arrives when it is back."
+              summary: "node1 is unreachable"
+              description: "The other nodes accept reads and writes. Writes that only this node has replicate when it is back."
               runbook: docs/help/troubleshooting.md#findings
           - exp_labels: {severity: critical, job: causeway, namespace: a, pod: causeway-3, instance: "10.0.0.13:8000"}
             exp_annotations:
-              summary: "10.0.0.13:8000 does not answer"
-              description: "The others take reads and writes; what only this node has arrives when it is back."
+              summary: "10.0.0.13:8000 is unreachable"
+              description: "The other nodes accept reads and writes. Writes that only this node has replicate when it is back."
               runbook: docs/help/troubleshooting.md#findings
       - {alertname: CausewayNotScraped, eval_time: 10m}
 
@@ -132,8 +132,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, job: causeway, instance: "node1:8000"}
             exp_annotations:
-              summary: "node1:8000 does not answer"
-              description: "The others take reads and writes; what only this node has arrives when it is back."
+              summary: "node1:8000 is unreachable"
+              description: "The other nodes accept reads and writes. Writes that only this node has replicate when it is back."
               runbook: docs/help/troubleshooting.md#findings
 
   - name: all pods are gone
@@ -148,7 +148,7 @@ tests:
           - exp_labels: {severity: critical, job: causeway}
             exp_annotations:
               summary: "Prometheus finds no node"
-              description: "All are gone, or it does not know where they are. It can raise no other alert about them."
+              description: "All nodes are gone, or service discovery does not find them. No other alert can fire for them."
               runbook: docs/help/troubleshooting.md#findings
 
   - name: records that are damaged, and stay so
@@ -166,7 +166,7 @@ tests:
           - exp_labels: {severity: critical, instance: a, part: keys}
             exp_annotations:
               summary: "a has damaged records (keys) that are not repaired"
-              description: "Some reads of it fail. No peer gave it what it needs to repair itself."
+              description: "Some reads at the node fail. No peer has sent it an intact copy."
               runbook: docs/help/troubleshooting.md#findings
       - alertname: CausewayDamageFound
         eval_time: 2m
@@ -174,7 +174,7 @@ tests:
           - exp_labels: {severity: warning, instance: a}
             exp_annotations:
               summary: "a found damaged records"
-              description: "They are repaired from its peers. What has damaged them is not: look at its disk."
+              description: "The node repairs them from its peers, but the cause remains. Check its disk."
               runbook: docs/help/troubleshooting.md#findings
 
   - name: a copied volume that was started
@@ -190,12 +190,12 @@ tests:
           - exp_labels: {severity: warning, instance: a, of: self}
             exp_annotations:
               summary: "a reports a duplicate node id (self)"
-              description: "A copied volume was started, or an id was given twice. The writes of both are kept; stop one."
+              description: "A copied volume was started, or two nodes were given the same id. The writes of both are kept; stop one."
               runbook: docs/help/troubleshooting.md#findings
           - exp_labels: {severity: warning, instance: b, of: others}
             exp_annotations:
               summary: "b reports a duplicate node id (others)"
-              description: "A copied volume was started, or an id was given twice. The writes of both are kept; stop one."
+              description: "A copied volume was started, or two nodes were given the same id. The writes of both are kept; stop one."
               runbook: docs/help/troubleshooting.md#findings
       - {alertname: CausewayTwins, eval_time: 5m}
 
@@ -228,7 +228,7 @@ tests:
           - exp_labels: {severity: warning, instance: a, peer: node1}
             exp_annotations:
               summary: "a can't reach node1"
-              description: "Writes go on; those made here wait for it unless a third node can reach both."
+              description: "The node still accepts writes. They reach the peer only later, unless a third node can reach both."
               runbook: docs/help/troubleshooting.md#findings
       - {alertname: CausewayOpsWait, eval_time: 10m}
       - alertname: CausewayOpsWait
@@ -257,7 +257,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, instance: a, peer: node1, outcome: malformed}
             exp_annotations:
-              summary: "node1 answers a, and pushes to it fail: malformed"
+              summary: "node1 responds to a, but pushes to it fail: malformed"
               runbook: docs/help/troubleshooting.md#findings
       - {alertname: CausewayReplicationSlow, eval_time: 5m}
       - alertname: CausewayReplicationSlow
@@ -296,11 +296,11 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, instance: a}
             exp_annotations:
-              summary: "a refuses requests: too much at once"
+              summary: "a is overloaded, and rejects requests"
               runbook: docs/help/troubleshooting.md#findings
           - exp_labels: {severity: warning, instance: b}
             exp_annotations:
-              summary: "b refuses requests: too much at once"
+              summary: "b is overloaded, and rejects requests"
               runbook: docs/help/troubleshooting.md#findings
 
   - name: a disk
@@ -325,7 +325,7 @@ tests:
           - exp_labels: {severity: critical, instance: a}
             exp_annotations:
               summary: "The disk of a is almost full: 8% are free"
-              description: "With less than CAUSEWAY_MIN_FREE_BYTES free, the node refuses writes."
+              description: "With less than CAUSEWAY_MIN_FREE_BYTES free, the node rejects writes."
               runbook: docs/help/troubleshooting.md#findings
 
   - name: refused peers
@@ -341,8 +341,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, instance: a, reason: wrong-mac}
             exp_annotations:
-              summary: "a refuses unauthenticated peer requests: wrong-mac"
-              description: "A node has no secret or another one, or somebody tries who is none. Nothing of it got in."
+              summary: "a rejects unauthenticated peer requests: wrong-mac"
+              description: "A peer has no secret or a different one, or the sender is not a peer. None of these requests was accepted."
               runbook: docs/help/troubleshooting.md#findings
       - {alertname: CausewayPeersRefused, eval_time: 30m}
 
@@ -363,7 +363,7 @@ tests:
           - exp_labels: {severity: critical, instance: a}
             exp_annotations:
               summary: "A certificate of a expires in 6d 0h 0m 0s"
-              description: "Then clients and nodes that check it don't connect any more. causeway_tls_first_to_expire names it."
+              description: "Clients and peers that verify it will then fail to connect. causeway_tls_first_to_expire names it."
               runbook: docs/help/troubleshooting.md#findings
       - {alertname: CausewayFileBad, eval_time: 10m}
       - alertname: CausewayFileBad
@@ -372,7 +372,7 @@ tests:
           - exp_labels: {severity: warning, instance: a}
             exp_annotations:
               summary: "a can't use a file with secrets, tokens or certificates"
-              description: "It goes on with what was there before, and would not start again. Its log says which file, and why."
+              description: "The node keeps the previous content, and would fail to restart. Its log says which file, and why."
               runbook: docs/help/troubleshooting.md#findings
 
   - name: conflicts, clocks and traces
@@ -388,7 +388,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: info, instance: a}
             exp_annotations:
-              summary: "More and more keys have several values: 40"
+              summary: "The number of keys with conflicts keeps growing: 40"
               runbook: docs/help/troubleshooting.md#findings
       - {alertname: CausewayClockSkew, eval_time: 4m}
       - alertname: CausewayClockSkew
@@ -420,7 +420,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, instance: a, state: stalled}
             exp_annotations:
-              summary: "The disk of a hangs"
+              summary: "The disk of a is stalled"
               runbook: docs/help/troubleshooting.md#findings
       - {alertname: CausewayDiskStalled, eval_time: 5m}
       - alertname: CausewayLogLinesLost
@@ -467,7 +467,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, instance: a, setting: CAUSEWAY_MAX_ENTRIES}
             exp_annotations:
-              summary: "A limit of a refuses Redis commands: CAUSEWAY_MAX_ENTRIES"
+              summary: "A limit of a rejects Redis commands: CAUSEWAY_MAX_ENTRIES"
               runbook: docs/help/troubleshooting.md#findings
       - {alertname: CausewayLimitRefusals, eval_time: 25m}
 
@@ -483,7 +483,7 @@ tests:
           - exp_labels: {severity: warning, instance: a}
             exp_annotations:
               summary: "Consumers at a and at another node got the same jobs"
-              description: "The finding double-pops names the queues. Only the majority setting prevents this in a partition."
+              description: "The finding double-pops names the queues. In a partition, only a database that requires a quorum prevents this."
               runbook: docs/help/troubleshooting.md#findings
       - {alertname: CausewayDoublePops, eval_time: 25m}
 
@@ -499,7 +499,7 @@ tests:
           - exp_labels: {severity: warning, instance: a}
             exp_annotations:
               summary: "a has noticed that concurrent updates hide each other"
-              description: "The finding lost-updates names the keys. Only the majority setting prevents this in a partition."
+              description: "The finding lost-updates names the keys. In a partition, only a database that requires a quorum prevents this."
               runbook: docs/help/troubleshooting.md#findings
       - {alertname: CausewayLostUpdates, eval_time: 25m}
 
@@ -518,8 +518,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, instance: a}
             exp_annotations:
-              summary: "a is cut off from the majority of its ordered databases"
-              description: "It refuses their writes."
+              summary: "a has no quorum for its ordered databases"
+              description: "The node rejects writes to them."
               runbook: docs/help/troubleshooting.md#findings
       - {alertname: CausewayNoMajority, eval_time: 7m}
       - {alertname: CausewayWritesApart, eval_time: 8m}
@@ -560,8 +560,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, cluster: shop, member: node2}
             exp_annotations:
-              summary: "The voter node2 of the cluster shop is away or behind"
-              description: "The ordered databases survive fewer failures of other voters meanwhile."
+              summary: "The voter node2 of the cluster shop is unreachable or lags"
+              description: "The ordered databases tolerate fewer failures of other voters meanwhile."
               runbook: docs/help/troubleshooting.md#findings
       - {alertname: CausewayVoterLags, eval_time: 9m}
 
@@ -577,8 +577,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, instance: a, standing: unordered}
             exp_annotations:
-              summary: "a is in no group for its ordered databases: unordered"
-              description: "A peer orders no database, by its settings or by the default of its release. Ids, locks and jobs can repeat."
+              summary: "a is in no Raft group for its ordered databases: unordered"
+              description: "A peer has no ordered databases, because of its settings or the default of its release. Ids, locks and jobs can repeat."
               runbook: docs/help/troubleshooting.md#findings
       - {alertname: CausewayUnordered, eval_time: 37m}
 
@@ -664,12 +664,12 @@ tests:
           - exp_labels: {severity: critical, instance: a}
             exp_annotations:
               summary: "The disk of a is almost full: 10% are free"
-              description: "With less than CAUSEWAY_MIN_FREE_BYTES free, the node refuses writes."
+              description: "With less than CAUSEWAY_MIN_FREE_BYTES free, the node rejects writes."
               runbook: docs/help/troubleshooting.md#findings
           - exp_labels: {severity: critical, instance: c}
             exp_annotations:
               summary: "The disk of c is almost full: 6% are free"
-              description: "With less than CAUSEWAY_MIN_FREE_BYTES free, the node refuses writes."
+              description: "With less than CAUSEWAY_MIN_FREE_BYTES free, the node rejects writes."
               runbook: docs/help/troubleshooting.md#findings
 
   - name: finding without an alert of its own

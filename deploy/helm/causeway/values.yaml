@@ -64,9 +64,9 @@ hosts: []
 redis:
   enabled: true
   # The databases with linearizable writes (docs/redis/ordered.md): `all`, `none`, or a list such as [2]. The others are active-active.
-  # The same at all sites. Empty: all that are no caches or session databases.
+  # The same at all sites. Empty: all that are not caches or session databases.
   ordered: ""
-  # With true, a node without a majority refuses their writes. With false, it goes on writing, so ids and locks can repeat in a partition.
+  # With true, their writes require a quorum. With false, a node without one keeps writing, so ids and locks can repeat in a partition.
   # true needs `all` or a list in `ordered`, and three nodes or more, of all sites.
   orderedMajority: false
   # The cache databases (docs/redis/caches.md): a list such as [1, 2]. The same at all sites. They are not ordered.
@@ -81,7 +81,7 @@ redis:
   shards: ""
   # The address that a node gives to Sentinel clients; {id} stands for its id. Empty: the Service of its pod.
   advertise: ""
-  # The port 26379, which is only a Sentinel, for libraries that refuse the Redis port as one.
+  # The port 26379, which is only a Sentinel, for libraries that reject the Redis port as one.
   sentinel:
     enabled: false
     # Like `advertise` above. Empty: that host, with the port 26379.
@@ -107,10 +107,10 @@ backup:
     size: 10Gi
     className: ""
 
-# A continuous backup, with which you can undo a flush.
+# The backup agent: a continuous backup, with which you can undo a flush.
 follower:
   enabled: false
-  # How far back the archive reaches. Empty: the follower drops nothing.
+  # How far back the archive reaches. Empty: the backup agent drops nothing.
   keep: 7d
   # While the archive is older than this, the pod is not ready, and the nodes show a finding. A change restarts the nodes.
   maxAge: 5m
@@ -118,7 +118,7 @@ follower:
     size: 10Gi
     className: ""
 
-# Only deploy/kubernetes/restore-backup sets these, to render the job that restores a file or the follower's archive.
+# Only deploy/kubernetes/restore-backup sets these, to render the job that restores a file or the backup agent's archive.
 restoreFile: ""
 restoreArchive: {}
 restoreRenames: false

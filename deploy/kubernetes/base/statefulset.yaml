@@ -11,7 +11,7 @@ spec:
   selector:
     matchLabels:
       app.kubernetes.io/name: causeway
-  # Nodes start independently, so all start at once after a power cut. Updates still replace one node at a time.
+  # Nodes start independently, so all start at once after a power failure. Updates still replace one node at a time.
   podManagementPolicy: Parallel
   updateStrategy:
     type: RollingUpdate
@@ -87,7 +87,7 @@ spec:
             periodSeconds: 2
             timeoutSeconds: 2
             failureThreshold: 300
-          # Detects a hung process. It waits three minutes, because a flood of connections can also delay the answer, and a
+          # Detects a hung process. It waits three minutes, because a flood of connections can also delay the response, and a
           # restart would not end the flood.
           livenessProbe:
             httpGet:
@@ -97,7 +97,7 @@ spec:
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 18
-          # A node is ready when it has the writes that it missed. A node that is cut off stays ready and accepts writes.
+          # A node is ready when it has the writes that it missed. A partitioned node stays ready and accepts writes.
           readinessProbe:
             httpGet:
               path: /readyz/strict?stand_in=1

@@ -1,4 +1,4 @@
-# One node of Causeway. `docker compose up -d` starts it, and passes it the changed files of this folder. The node takes
+# One node of Causeway. `docker compose up -d` starts it, and passes it the changed files of this directory. The node reloads
 # certificates, tokens and secrets while it runs, and restarts for a changed causeway.toml.
 
 x-container: &container
@@ -13,7 +13,7 @@ x-container: &container
     options: {max-size: 10m, max-file: "3"}
 
 services:
-  # Only the owner can read this folder's secrets. This service copies the node's files to a volume, for the node's group.
+  # Only the owner can read this directory's secrets. This service copies the node's files to a volume, for the node's group.
   files:
     <<: *container
     command: [init, --install, /folder, --dir, /run/causeway]

@@ -1,10 +1,10 @@
 # The continuous backup of a Causeway cluster, in the volume `archive`.
 #
-#   docker compose up -d --force-recreate                                starts it, with the current files of this folder
+#   docker compose up -d --force-recreate                                starts it, with the current files of this directory
 #   docker compose exec follower /causeway backup --list /data/archive   shows the flushes
 #   docker compose exec follower /causeway undo /data/archive DOT        undoes one
 #
-# With `backup_max_age_ms = 300000` in each node's causeway.toml, a dead follower is a finding.
+# With `backup_max_age_ms = 300000` in each node's causeway.toml, a stopped backup agent is reported as a finding.
 
 x-container: &container
   image: ${CAUSEWAY_IMAGE:-causeway:VERSION}
@@ -18,7 +18,7 @@ x-container: &container
     options: {max-size: 10m, max-file: "3"}
 
 services:
-  # Only the owner can read this folder's secrets. This service copies them to a volume, for the follower's group.
+  # Only the owner can read this directory's secrets. This service copies them to a volume, for the backup agent's group.
   files:
     <<: *container
     command: [init, --install, /folder, --dir, /run/causeway]

@@ -121,7 +121,7 @@ def test_map_needs_the_redis_port() -> None:
 
 
 def test_only_a_single_shard_may_have_the_sentinel_port() -> None:
-    assert "refuses SENTINEL" in shard([ONE, TWO], sentinel={"enabled": True}).stderr
+    assert "rejects SENTINEL" in shard([ONE, TWO], sentinel={"enabled": True}).stderr
     assert shard("one=a:1/0-16383", sentinel={"enabled": True}).returncode == 0
 
 

@@ -12,8 +12,8 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ or $labels.instance $labels.peer }} does not answer"
-          description: "The others take reads and writes; what only this node has arrives when it is back."
+          summary: "{{ or $labels.instance $labels.peer }} is unreachable"
+          description: "The other nodes accept reads and writes. Writes that only this node has replicate when it is back."
           runbook: docs/help/troubleshooting.md#findings
 
       - alert: CausewayNotScraped
@@ -22,7 +22,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "Prometheus finds no node"
-          description: "All are gone, or it does not know where they are. It can raise no other alert about them."
+          description: "All nodes are gone, or service discovery does not find them. No other alert can fire for them."
           runbook: docs/help/troubleshooting.md#findings
 
       - alert: CausewayFinding
@@ -44,14 +44,14 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} is read-only"
-          description: "A commit failed. It takes no writes and no ops of peers until it is restarted."
+          description: "A commit failed. The node rejects writes and the ops of its peers until it is restarted."
           runbook: docs/help/troubleshooting.md#findings
 
       - alert: CausewayDiskStalled
         expr: causeway_service_state{state="stalled"} == 1
         labels: {severity: critical}
         annotations:
-          summary: "The disk of {{ $labels.instance }} hangs"
+          summary: "The disk of {{ $labels.instance }} is stalled"
           runbook: docs/help/troubleshooting.md#findings
 
       - alert: CausewayDamage
@@ -60,7 +60,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} has damaged records ({{ $labels.part }}) that are not repaired"
-          description: "Some reads of it fail. No peer gave it what it needs to repair itself."
+          description: "Some reads at the node fail. No peer has sent it an intact copy."
           runbook: docs/help/troubleshooting.md#findings
 
       - alert: CausewayDamageFound
@@ -68,7 +68,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} found damaged records"
-          description: "They are repaired from its peers. What has damaged them is not: look at its disk."
+          description: "The node repairs them from its peers, but the cause remains. Check its disk."
           runbook: docs/help/troubleshooting.md#findings
 
       - alert: CausewayTwins
@@ -76,7 +76,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} reports a duplicate node id ({{ $labels.of }})"
-          description: "A copied volume was started, or an id was given twice. The writes of both are kept; stop one."
+          description: "A copied volume was started, or two nodes were given the same id. The writes of both are kept; stop one."
           runbook: docs/help/troubleshooting.md#findings
 
       - alert: CausewayRestarts
@@ -92,7 +92,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} can't reach {{ $labels.peer }}"
-          description: "Writes go on; those made here wait for it unless a third node can reach both."
+          description: "The node still accepts writes. They reach the peer only later, unless a third node can reach both."
           runbook: docs/help/troubleshooting.md#findings
 
       - alert: CausewayPushesFail
@@ -102,7 +102,7 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.peer }} answers {{ $labels.instance }}, and pushes to it fail: {{ $labels.outcome }}"
+          summary: "{{ $labels.peer }} responds to {{ $labels.instance }}, but pushes to it fail: {{ $labels.outcome }}"
           runbook: docs/help/troubleshooting.md#findings
 
       - alert: CausewayOpsWait
@@ -141,7 +141,7 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} refuses requests: too much at once"
+          summary: "{{ $labels.instance }} is overloaded, and rejects requests"
           runbook: docs/help/troubleshooting.md#findings
 
       - alert: CausewayDiskLow
@@ -154,7 +154,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "The disk of {{ $labels.instance }} is almost full: {{ humanizePercentage $value }} are free"
-          description: "With less than CAUSEWAY_MIN_FREE_BYTES free, the node refuses writes."
+          description: "With less than CAUSEWAY_MIN_FREE_BYTES free, the node rejects writes."
           runbook: docs/help/troubleshooting.md#findings
 
       - alert: CausewayDiskFills
@@ -170,7 +170,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "A certificate of {{ $labels.instance }} expires in {{ humanizeDuration $value }}"
-          description: "Then clients and nodes that check it don't connect any more. causeway_tls_first_to_expire names it."
+          description: "Clients and peers that verify it will then fail to connect. causeway_tls_first_to_expire names it."
           runbook: docs/help/troubleshooting.md#findings
 
       - alert: CausewayFileBad
@@ -180,7 +180,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} can't use a file with secrets, tokens or certificates"
-          description: "It goes on with what was there before, and would not start again. Its log says which file, and why."
+          description: "The node keeps the previous content, and would fail to restart. Its log says which file, and why."
           runbook: docs/help/troubleshooting.md#findings
 
       - alert: CausewayConflictsGrow
@@ -188,7 +188,7 @@ groups:
         for: 30m
         labels: {severity: info}
         annotations:
-          summary: "More and more keys have several values: {{ $value }}"
+          summary: "The number of keys with conflicts keeps growing: {{ $value }}"
           runbook: docs/help/troubleshooting.md#findings
 
       - alert: CausewayClockSkew
@@ -219,7 +219,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Consumers at {{ $labels.instance }} and at another node got the same jobs"
-          description: "The finding double-pops names the queues. Only the majority setting prevents this in a partition."
+          description: "The finding double-pops names the queues. In a partition, only a database that requires a quorum prevents this."
           runbook: docs/help/troubleshooting.md#findings
 
       - alert: CausewayLostUpdates
@@ -227,7 +227,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has noticed that concurrent updates hide each other"
-          description: "The finding lost-updates names the keys. Only the majority setting prevents this in a partition."
+          description: "The finding lost-updates names the keys. In a partition, only a database that requires a quorum prevents this."
           runbook: docs/help/troubleshooting.md#findings
 
       - alert: CausewayNoMajority
@@ -235,8 +235,8 @@ groups:
         for: 30s
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} is cut off from the majority of its ordered databases"
-          description: "It refuses their writes."
+          summary: "{{ $labels.instance }} has no quorum for its ordered databases"
+          description: "The node rejects writes to them."
           runbook: docs/help/troubleshooting.md#findings
 
       - alert: CausewayWritesApart
@@ -248,7 +248,7 @@ groups:
           runbook: docs/help/troubleshooting.md#findings
 
       - alert: CausewayVoterLags
-        # Only the primary of a majority counts: to a node that is cut off, all members lag. The alert outlasts a change of the primary.
+        # Only the primary with a quorum counts: to a partitioned node, all members lag. The alert outlasts a change of the primary.
         expr: >
           max by (job, namespace, cluster, member) (
             (causeway_ordered_lagging == 1 and causeway_ordered_voter == 1
@@ -258,8 +258,8 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "The voter {{ $labels.member }} of the cluster {{ $labels.cluster }} is away or behind"
-          description: "The ordered databases survive fewer failures of other voters meanwhile."
+          summary: "The voter {{ $labels.member }} of the cluster {{ $labels.cluster }} is unreachable or lags"
+          description: "The ordered databases tolerate fewer failures of other voters meanwhile."
           runbook: docs/help/troubleshooting.md#findings
 
       - alert: CausewayUnordered
@@ -267,12 +267,12 @@ groups:
         for: 30m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} is in no group for its ordered databases: {{ $labels.standing }}"
-          description: "A peer orders no database, by its settings or by the default of its release. Ids, locks and jobs can repeat."
+          summary: "{{ $labels.instance }} is in no Raft group for its ordered databases: {{ $labels.standing }}"
+          description: "A peer has no ordered databases, because of its settings or the default of its release. Ids, locks and jobs can repeat."
           runbook: docs/help/troubleshooting.md#findings
 
       - alert: CausewayTwoPrimaries
-        # A side of a partition that writes apart is normal, so its writer does not count.
+        # A side of a partition that writes without a quorum is normal, so its writer does not count.
         expr: >
           sum by (job, namespace, cluster) (causeway_build_info and on (job, namespace, instance) causeway_primary == 1
             unless on (job, namespace, instance) causeway_ordered_standing{standing="apart"} == 1) > 1
@@ -302,15 +302,15 @@ groups:
         expr: increase(causeway_redis_limit_refusals_total[15m]) > 0
         labels: {severity: warning}
         annotations:
-          summary: "A limit of {{ $labels.instance }} refuses Redis commands: {{ $labels.setting }}"
+          summary: "A limit of {{ $labels.instance }} rejects Redis commands: {{ $labels.setting }}"
           runbook: docs/help/troubleshooting.md#findings
 
       - alert: CausewayPeersRefused
         expr: sum by (instance, reason) (increase(causeway_peer_refusals_total{reason!="other-challenge"}[10m])) > 0
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} refuses unauthenticated peer requests: {{ $labels.reason }}"
-          description: "A node has no secret or another one, or somebody tries who is none. Nothing of it got in."
+          summary: "{{ $labels.instance }} rejects unauthenticated peer requests: {{ $labels.reason }}"
+          description: "A peer has no secret or a different one, or the sender is not a peer. None of these requests was accepted."
           runbook: docs/help/troubleshooting.md#findings
 
       - alert: CausewayLogLinesLost

@@ -63,7 +63,7 @@
 {{- define "causeway.checkAccess" -}}
 {{- $allowsAnonymous := has (toString .Values.settings.CAUSEWAY_ALLOW_ANONYMOUS | lower) (list "1" "true" "on" "yes") }}
 {{- if not (or .Values.tokens.secretName $allowsAnonymous) }}
-{{- fail "without tokens, anybody who reaches a node can read and write all keys: set tokens.secretName, as under Install in deploy/kubernetes/README.md. To admit clients without a token, as during an upgrade, set settings.CAUSEWAY_ALLOW_ANONYMOUS=1" }}
+{{- fail "without tokens, anyone who reaches a node can read and write all keys: set tokens.secretName, as under Install in deploy/kubernetes/README.md. To admit clients without a token, as during an upgrade, set settings.CAUSEWAY_ALLOW_ANONYMOUS=1" }}
 {{- end }}
 {{- if not (or .Values.tls.secretName .Values.tls.allowPlaintext) }}
 {{- $remedy := "exposes a port outside Kubernetes without TLS: set tls.secretName, or tls.allowPlaintext=true if that network is private" }}
@@ -132,7 +132,7 @@
 {{- end }}
 {{- end }}
 {{- if and (gt (len $entries) 1) .Values.redis.sentinel.enabled }}
-{{- fail "one of several shards refuses SENTINEL: set redis.sentinel.enabled=false" }}
+{{- fail "one of several shards rejects SENTINEL: set redis.sentinel.enabled=false" }}
 {{- end }}
 {{- end }}
 

@@ -20,16 +20,16 @@ spec:
   selector:
     matchLabels:
       {{- include "causeway.selector" . | nindent 6 }}
-  # Nodes start independently, so all start at once after a power cut. Updates still replace one node at a time.
+  # Nodes start independently, so all start at once after a power failure. Updates still replace one node at a time.
   podManagementPolicy: Parallel
   updateStrategy:
     {{- if ne (include "causeway.members" .) (include "causeway.ids" .) }}
-    # A removed node still runs, because nodes with the old list count it for majorities. A rolling update would stop it first.
+    # A removed node still runs, because nodes with the old list count it for quorums. A rolling update would stop it first.
     type: OnDelete
     {{- else }}
     type: RollingUpdate
     {{- if or .Values.canary (and .Values.joining (not (include "causeway.hasReturningMember" .))) }}
-    # Only the last pod is updated. If nodes are joining, it sends them their data, and the others keep their majority meanwhile.
+    # Only the last pod is updated. If nodes are joining, it sends them their data, and the others keep their quorum meanwhile.
     rollingUpdate:
       partition: {{ sub .Values.replicas 1 | max 0 }}
     {{- end }}
@@ -130,7 +130,7 @@ spec:
             periodSeconds: 2
             timeoutSeconds: 2
             failureThreshold: 300
-          # Detects a hung process. It waits three minutes, because a flood of connections can also delay the answer, and a
+          # Detects a hung process. It waits three minutes, because a flood of connections can also delay the response, and a
           # restart would not end the flood.
           livenessProbe:
             httpGet:
@@ -140,7 +140,7 @@ spec:
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 18
-          # A node is ready when it has the writes that it missed. A node that is cut off stays ready and accepts writes.
+          # A node is ready when it has the writes that it missed. A partitioned node stays ready and accepts writes.
           readinessProbe:
             httpGet:
               path: /readyz/strict?stand_in=1
