@@ -63,7 +63,7 @@ enum StartError {
     Listen { address: SocketAddr, source: io::Error },
     #[error("{what}: {source}")]
     System { what: &'static str, source: io::Error },
-    #[error("no random bits: {0}")]
+    #[error("can't get random bytes: {0}")]
     Random(#[from] getrandom::Error),
     #[error(transparent)]
     Telemetry(#[from] TelemetryError),
@@ -120,7 +120,7 @@ fn run(config: Config, changes: ConfigWatch, log: &Arc<LogQueue>) -> ExitCode {
         warn!(%error, "a core dump of this process may have secrets in it");
     }
     if let Err(error) = allocator::keep_purging() {
-        warn!(%error, "can't start the thread that gives freed memory back: this node may exceed its memory");
+        warn!(%error, "can't start the thread that returns freed memory to the system: this node may exceed its memory");
     }
     config.warnings.iter().for_each(|warning| warn!("{warning}"));
     let outcome = runtime.block_on(start_and_stop(Arc::new(config), changes, telemetry, log, registry));
@@ -184,7 +184,7 @@ async fn start_and_stop(
     let (stop, _) = watch::channel(false);
     // The runtime has one thread for each processor, unless `TOKIO_WORKER_THREADS` gives another number.
     let workers = Workers::start("serve", Handle::current().metrics().num_workers(), causeway_node::deliver_replies);
-    let workers = Arc::new(workers.map_err(system("can't start the threads that serve"))?);
+    let workers = Arc::new(workers.map_err(system("can't start the server threads"))?);
     metrics::process::register(&registry, workers.runtimes().chain([Handle::current()]).collect());
     let guard = PeerGuard::new(keys, getrandom::u64()?, &registry);
     let api = HttpOptions {
@@ -256,20 +256,20 @@ async fn run_until_signal(
             return RESTART_CODE.into();
         }
         _ = &mut running.ended => {
-            error!("the node's own thread has ended: a bug; the process ends with it");
+            error!("the node's main thread has ended because of a bug; the process exits");
             return ExitCode::FAILURE;
         }
         failure = background::failure("") => {
-            error!("{failure}: a bug; the node stops, so that a restart can take its work up again");
+            error!("{failure}: this is a bug; the node stops, so that a restart can recover");
             finish(running, servers, stop, telemetry).await;
             return ExitCode::FAILURE;
         }
     };
-    info!("{name}: stopping; a second signal ends this process at once");
+    info!("{name}: stopping; a second signal aborts immediately");
     tokio::select! {
         finished = finish(running, servers, stop, telemetry) => if finished { ExitCode::SUCCESS } else { ExitCode::FAILURE },
         name = signals.next() => {
-            warn!("{name}: ended before everything under way was finished");
+            warn!("{name}: aborted before all work in progress had finished");
             ExitCode::FAILURE
         }
     }
@@ -392,12 +392,12 @@ async fn stop_node(running: RunningNode, servers: Vec<ListenerTask>, stop: watch
     let stopped = join_all(servers).await;
     let cut: usize = stopped.iter().map(|stopped| stopped.as_ref().map_or(1, |stopped| stopped.cut)).sum();
     if cut > 0 {
-        warn!("{cut} connections were cut: their requests took longer than {REQUESTS_GRACE:?}");
+        warn!("{cut} connections were closed: their requests took longer than {REQUESTS_GRACE:?}");
     }
     let node = timeout(NODE_GRACE, spawn_blocking(|| running.stop())).await;
     let node_stopped = matches!(node, Ok(Ok(())));
     if !node_stopped {
-        warn!("the last commit was not finished within {NODE_GRACE:?}; what was acknowledged is on disk");
+        warn!("the last commit was not finished within {NODE_GRACE:?}; all acknowledged writes are on disk");
     }
     cut == 0 && node_stopped
 }

@@ -210,7 +210,7 @@ fn max_connections(wanted: usize, all_wanted: usize) -> usize {
     let possible =
         usize::try_from(files.saturating_sub(OTHER_FILES)).unwrap_or(usize::MAX).min(all_wanted) * wanted / all_wanted;
     if possible < wanted {
-        warn!("this process may open {files} files: {possible} connections may be open at once, not {wanted}");
+        warn!("this process may open only {files} files: {possible} connections may be open at once, not {wanted}");
     }
     // Allow a few connections even if the limit on open files leaves none: a node that may run out of files is better than one that
     // rejects everybody.
@@ -220,7 +220,7 @@ fn max_connections(wanted: usize, all_wanted: usize) -> usize {
 fn request_limits(inspector: Inspector, requests: RequestMetrics) -> Vec<LimitWatch> {
     vec![
         LimitWatch {
-            what: "bytes of answers are not taken, or requests for many keys are under way",
+            what: "bytes of responses are unread, or requests for many keys are in progress",
             refused: Box::new(move || requests.refused_answers.get()),
         },
         LimitWatch {

@@ -30,7 +30,7 @@ impl Signals {
                 _ = self.terminate.recv() => return "SIGTERM",
                 _ = self.interrupt.recv() => return "SIGINT",
                 _ = self.hang_up.recv() => {
-                    info!("SIGHUP: files with secrets, tokens and certificates are read again whenever they have changed");
+                    info!("SIGHUP: files with secrets, tokens and certificates are reloaded automatically when they change");
                 }
             }
         }

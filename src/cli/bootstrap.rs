@@ -58,7 +58,7 @@ pub(super) fn reset_cluster_id(reset: &ResetClusterIdArgs) -> Result<(), CliErro
     let dropped = causeway_storage::reset_cluster_id(&data_dir).map_err(BackupError::from)?;
     let before = dropped.map_or("had no cluster id".to_owned(), |id| format!("no longer has the cluster id {id}"));
     output::line(format_args!(
-        "{} {before}: its node merges its data with that of the peers that it meets",
+        "{} {before}: its node merges its data with that of the peers that it reaches",
         data_dir.display()
     ))
 }

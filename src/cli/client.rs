@@ -129,7 +129,7 @@ fn token_in_file(path: &Path) -> Result<Option<String>, CliError> {
 /// Returns a hint for the user if `CAUSEWAY_TOKEN_FILE` names a file that contains no token.
 pub(super) fn empty_token_file() -> Option<String> {
     let path = env::var_os("CAUSEWAY_TOKEN_FILE").filter(|path| !path.is_empty() && matches!(token(), Ok(None)))?;
-    Some(format!("{} (CAUSEWAY_TOKEN_FILE) is empty or no text: save your token in it", path.display()))
+    Some(format!("{} (CAUSEWAY_TOKEN_FILE) is empty or not text: save your token in it", path.display()))
 }
 
 /// Extracts the token from the text that the user has saved. The text may also have quotes, a byte order mark, or the line that

@@ -19,7 +19,7 @@ const USE_ADD_TO: &str = "--add-to FILE adds only the hash to the nodes' file, a
 
 #[derive(Clone, Debug, Args)]
 pub struct TokenArgs {
-    /// The name of the token in the file and in refusals: letters, digits, '.', '_' and '-'
+    /// The name of the token in the file and in rejections: letters, digits, '.', '_' and '-'
     name: String,
     /// The allowed uses of the token: read, write, status or admin; separate several by commas
     #[arg(long = "scope", required = true, value_name = "SCOPE", value_delimiter = ',')]
@@ -36,7 +36,9 @@ pub(super) fn token(token: &TokenArgs) -> Result<(), CliError> {
     token.prefixes.iter().try_for_each(|prefix| check_prefix(prefix)).map_err(CliError::Usage)?;
     let output_file = fs::canonicalize("/dev/stdout").ok().filter(|path| path.is_file());
     if output_file.as_deref().is_some_and(appends_to_tokens) {
-        return Err(CliError::Usage(format!("'>>' would store the clear token, so none was made: {USE_ADD_TO}")));
+        return Err(CliError::Usage(format!(
+            "'>>' would store the token in plaintext, so none was created: {USE_ADD_TO}"
+        )));
     }
     let (secret, line) = issue_token(&token.name, &token.scopes, &token.prefixes)?;
     if !token.add_to.is_empty() {
@@ -45,7 +47,7 @@ pub(super) fn token(token: &TokenArgs) -> Result<(), CliError> {
     }
     output::note("the first line is the token, which can't be shown again; add the second to CAUSEWAY_TOKENS_FILE");
     if let Some(path) = output_file {
-        output::progress(format!("{} has the clear token, so nodes refuse it: {USE_ADD_TO}", path.display()));
+        output::progress(format!("{} has the token in plaintext, so nodes reject it: {USE_ADD_TO}", path.display()));
     }
     output::line(secret)?;
     output::line(line)
@@ -54,7 +56,7 @@ pub(super) fn token(token: &TokenArgs) -> Result<(), CliError> {
 /// Returns a new token, and its line for the nodes' file.
 pub(super) fn issue_token(name: &str, scopes: &[String], prefixes: &[String]) -> Result<(String, String), CliError> {
     let mut random = [0; 32];
-    getrandom::fill(&mut random).map_err(|error| CliError::Failed(format!("no random bits: {error}")))?;
+    getrandom::fill(&mut random).map_err(|error| CliError::Failed(format!("can't get random bytes: {error}")))?;
     auth::issue(random, name, scopes, prefixes).map_err(|wrong| CliError::Usage(format!("that {wrong}")))
 }
 
@@ -85,7 +87,7 @@ fn add_line(paths: &[PathBuf], line: &str) -> Result<(), CliError> {
 
 /// Opens or creates a tokens file for appending, and returns it with its content. Fails unless the file is empty or valid.
 fn open_tokens(path: &Path) -> Result<(File, String), CliError> {
-    let unusable = |why: String| CliError::Usage(format!("no token was made: {} {why}", path.display()));
+    let unusable = |why: String| CliError::Usage(format!("no token was created: {} {why}", path.display()));
     let opened = OpenOptions::new().read(true).append(true).create(true).mode(0o600).open(path);
     let mut file = opened.map_err(CliError::file(path))?;
     if !path.is_file() {

@@ -24,7 +24,7 @@ pub struct DrainArgs {
     /// How long to wait until the other nodes have all data
     #[arg(long, value_name = "SECONDS", default_value = "60", value_parser = seconds)]
     wait: f64,
-    /// Prints the node's answer in JSON
+    /// Prints the node's response in JSON
     #[arg(long)]
     json: bool,
     #[command(flatten)]
@@ -61,14 +61,14 @@ pub(super) async fn run(drain: &DrainArgs) -> Result<(), CliError> {
     let answer = client.ask(&RawRequest::json("PUT", "/draining", &json!({"draining": !drain.undo}))).await?;
     if drain.undo {
         let DrainState { node, .. } = parse(&answer)?;
-        return print(drain, &answer, format_args!("node {node} takes writes"));
+        return print(drain, &answer, format_args!("node {node} accepts writes"));
     }
     let deadline = Instant::now() + Duration::from_secs_f64(drain.wait);
     let (answer, state) = wait(&client, answer, deadline).await?;
     let id = state.node;
     match why_not(&state) {
         None => {
-            let done = "every other configured node has all that it has";
+            let done = "every other configured node has all its data";
             print(drain, &answer, format_args!("node {id} is drained: {done}; it can be stopped and removed"))
         }
         Some(why) => {
@@ -76,7 +76,7 @@ pub(super) async fn run(drain: &DrainArgs) -> Result<(), CliError> {
                 print(drain, &answer, "")?;
             }
             Err(CliError::Negative(format!(
-                "node {id} is not drained: {why}. It still takes no writes; drain again to wait longer, or use --undo"
+                "node {id} is not drained: {why}. It still rejects writes; drain again to wait longer, or use --undo"
             )))
         }
     }
@@ -114,9 +114,9 @@ fn why_not(state: &DrainState) -> Option<String> {
     match (drain.done, &drain.behind[..]) {
         (true, _) => None,
         (false, []) if drain.writes_under_way > 0 => {
-            Some(format!("{} under way", counted(drain.writes_under_way, "write")))
+            Some(format!("{} in progress", counted(drain.writes_under_way, "write")))
         }
-        (false, []) => Some("there is no other node in its list, so nobody else has what it has".to_owned()),
+        (false, []) => Some("there is no other node in its list, so no other node has its data".to_owned()),
         (false, behind) => Some(behind.iter().map(lacks).collect::<Vec<_>>().join("; ")),
     }
 }
@@ -132,7 +132,7 @@ fn lacks(behind: &LaggingPeer) -> String {
     let why = behind.why.as_deref().map_or(String::new(), |why| format!(": {}", output::escaped(why)));
     match &behind.away_since {
         None => format!("{who} {what}"),
-        Some(since) => format!("{who} {what} and has not answered since {}{why}", shown(since)),
+        Some(since) => format!("{who} {what} and has not responded since {}{why}", shown(since)),
     }
 }
 

@@ -20,7 +20,7 @@ pub(super) enum CliError {
     #[error(transparent)]
     NoAnswer(#[from] NoAnswer),
     /// A node rejected the request.
-    #[error("{url} answered {status}: {why}")]
+    #[error("{url} responded with {status}: {why}")]
     Refused { url: String, status: u16, why: String },
     /// A file named by the command line can't be used.
     #[error("{}: {source}", path.display())]
@@ -34,7 +34,7 @@ pub(super) enum CliError {
 
 /// No node responded to the request.
 #[derive(Debug, thiserror::Error)]
-#[error("no answer from {tried}")]
+#[error("no response from {tried}")]
 pub(super) struct NoAnswer {
     /// The nodes that were tried, each with the reason why it did not respond.
     pub(super) tried: String,
@@ -45,12 +45,12 @@ pub(super) struct NoAnswer {
 impl CliError {
     /// Returns the error for a response that no node would send.
     pub(super) fn bad_answer(answer: &RawResponse, why: impl fmt::Display) -> Self {
-        Self::Failed(format!("{}: not the answer of a node: {why}", answer.url))
+        Self::Failed(format!("{}: not a Causeway response: {why}", answer.url))
     }
 
     /// Returns the error for an event or a list entry that no node would send.
     pub(super) fn bad_json(error: serde_json::Error) -> Self {
-        Self::Failed(format!("not the answer of a node: {error}"))
+        Self::Failed(format!("not a Causeway response: {error}"))
     }
 
     /// Returns a function that adds the path to an I/O error.

@@ -19,7 +19,7 @@ pub struct GetArgs {
     /// Prints all siblings in a table, with their expiry and kind; the first one is the value that a plain read returns
     #[arg(long)]
     all: bool,
-    /// If the key has several siblings, prints the one with the latest clock reading, which is the same on every node
+    /// If the key has several siblings, prints the one with the latest timestamp, which is the same on every node
     #[arg(long, conflicts_with = "all")]
     newest: bool,
     /// Prints all siblings in the node's JSON
@@ -122,7 +122,7 @@ fn table(answer: BinarySiblings) -> Result<(), CliError> {
     }
     output::line(table)?;
     if answer.left_out > 0 {
-        output::note(format_args!("{} more siblings did not fit into the answer", answer.left_out));
+        output::note(format_args!("{} more siblings did not fit into the response", answer.left_out));
     }
     Ok(())
 }

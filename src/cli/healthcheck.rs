@@ -53,7 +53,7 @@ pub(super) async fn run(check: &HealthcheckArgs) -> Result<(), CliError> {
 async fn check_once(node: &str, path: &str) -> Result<(), CliError> {
     let why = match ask(node, path).await {
         Ok((StatusCode::OK, _)) => return Ok(()),
-        Ok((status, body)) => format!("{node}{path} answered {status}: {}", body.trim()),
+        Ok((status, body)) => format!("{node}{path} responded with {status}: {}", body.trim()),
         Err(error) => {
             let why = tls::explain(&*error, tls::CA_SETTING).unwrap_or_else(|| error.to_string());
             format!("{node}{path}: {why}")
@@ -93,7 +93,7 @@ mod tests {
             stream.write_all(b"HTTP/1.1 503 Service Unavailable\r\ncontent-length: 9\r\n\r\nread-only").unwrap();
         });
         let error = check(address).await.unwrap_err().to_string();
-        assert!(error.ends_with("answered 503 Service Unavailable: read-only"), "{error}");
+        assert!(error.ends_with("responded with 503 Service Unavailable: read-only"), "{error}");
     }
 
     #[tokio::test]
@@ -110,6 +110,6 @@ mod tests {
     async fn silent_node_times_out() {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let error = check(listener.local_addr().unwrap()).await.unwrap_err().to_string();
-        assert!(error.ends_with("no answer within 2 s"), "{error}");
+        assert!(error.ends_with("no response within 2 s"), "{error}");
     }
 }

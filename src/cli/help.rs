@@ -9,7 +9,7 @@ const GROUPS: [(&str, &[&str]); 5] = [
     ("Check a cluster", &["status", "members", "verify", "healthcheck"]),
     ("Maintain a cluster", &["backup", "undo", "restore", "drain", "bootstrap", "reset-cluster-id"]),
     ("Set up a cluster", &["init", "token", "secret", "copy"]),
-    ("Look things up", &["settings", "completions"]),
+    ("Reference", &["settings", "completions"]),
 ];
 
 pub(super) const EXAMPLES: &str = "\
@@ -24,7 +24,7 @@ Examples:
   causeway 0 8000 '8000,8001' &      two nodes on this machine
   causeway 1 8001 '8000,8001' &
 
-Exit codes of a command: 0 done, 1 done and the answer is no, 2 wrong command line, 3 no answer or a refusal
+Exit codes of a command: 0 done, 1 done and the answer is no, 2 wrong command line, 3 no response or a rejection
 Exit codes of a node: 0 stopped by a signal, 1 an error, 2 wrong configuration, 75 stopped for a changed file";
 
 const OTHER_VARIABLES: &str = "\

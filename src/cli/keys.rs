@@ -14,7 +14,7 @@ use super::value::PrintedValue;
 /// The arguments of `causeway keys`.
 #[derive(Clone, Debug, Args)]
 pub struct ListArgs {
-    /// Prints a table with the value, kind and expiry of each key; with --json, long values are not cut
+    /// Prints a table with the value, kind and expiry of each key; with --json, long values are not truncated
     #[arg(long)]
     values: bool,
     #[command(flatten)]
@@ -85,7 +85,7 @@ fn show_conflicts(page: &[Value]) -> Result<(), CliError> {
             table.row([write, PrintedValue::of_sibling(sibling).cells()].concat());
         }
         if conflict.left_out > 0 {
-            output::note(format_args!("{} more siblings of '{key}' did not fit into the answer", conflict.left_out));
+            output::note(format_args!("{} more siblings of '{key}' did not fit into the response", conflict.left_out));
         }
     }
     output::line(table)

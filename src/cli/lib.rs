@@ -45,11 +45,10 @@ use tokio::runtime;
 const START_TIP: &str =
     "a node starts without a command: 'causeway 0 8000 8000' for a trial, or 'CAUSEWAY_CONFIG=causeway.toml causeway'";
 
-const WRITE_EXIT_CODES: &str = "\
-Exit codes: 0 written, 1 written but not acknowledged by enough nodes, 2 wrong command line, 3 no answer (the message \
-says if the write may have been made) or a refusal";
+const WRITE_EXIT_CODES: &str = "Exit codes: 0 written, 1 written but not acknowledged by enough nodes, 2 wrong command \
+line, 3 no response (the message says if the write may have been made) or a rejection";
 
-/// A replicated key-value store that stays writable in every partition.
+/// A leaderless, causally consistent key-value store that stays writable in network partitions.
 #[derive(Debug, Parser)]
 #[command(name = "causeway", version, after_help = help::EXAMPLES, args_conflicts_with_subcommands = true)]
 pub struct CommandLine {
@@ -82,18 +81,18 @@ pub enum CliCommand {
     /// Prints the value of a key
     ///
     /// Prints the bytes of the value and nothing else. On a terminal, it also ends the line.
-    #[command(after_help = "Exit codes: 0 found, 1 no such key, 2 wrong command line, 3 no answer or a refusal")]
+    #[command(after_help = "Exit codes: 0 found, 1 no such key, 2 wrong command line, 3 no response or a rejection")]
     Get(get::GetArgs),
-    /// Writes and deletes keys, all or none
+    /// Writes and deletes keys, atomically
     ///
-    /// Prints the write's dot, which is its name on every node.
+    /// Prints the write's dot, which is its id on every node.
     #[command(after_help = WRITE_EXIT_CODES)]
     Set(set::SetArgs),
     /// Gives keys another time to live, without writing their values
     ///
     /// A touch never undoes a write or a delete at another node. Prints the write's dot.
     #[command(after_help = "Exit codes: 0 touched, 1 a key has no value (the others are touched) or too few nodes \
-                      acknowledged, 2 wrong command line, 3 no answer or a refusal")]
+                      acknowledged, 2 wrong command line, 3 no response or a rejection")]
     Touch(set::TouchArgs),
     /// Adds to a counter
     ///
@@ -110,43 +109,43 @@ pub enum CliCommand {
     ///
     /// The keys are sorted by their bytes. The command reads them page by page: if a key is written meanwhile, only
     /// later pages show the change.
-    #[command(after_help = "Exit codes: 0 listed, 2 wrong command line, 3 no answer or a refusal")]
+    #[command(after_help = "Exit codes: 0 listed, 2 wrong command line, 3 no response or a rejection")]
     Keys(keys::ListArgs),
     /// Lists the keys that have several values, with these values
-    #[command(after_help = "Exit codes: 0 listed, 2 wrong command line, 3 no answer or a refusal")]
+    #[command(after_help = "Exit codes: 0 listed, 2 wrong command line, 3 no response or a rejection")]
     Conflicts(keys::ConflictsArgs),
     /// Shows which nodes have a write, and why the others lack it
-    #[command(after_help = "Exit codes: 0 shown, 2 wrong command line, 3 no answer, a refusal or no such write")]
+    #[command(after_help = "Exit codes: 0 shown, 2 wrong command line, 3 no response, a rejection or no such write")]
     Receipt(receipt::ReceiptArgs),
     /// Shows what is wrong with the cluster, and all nodes and links
     ///
-    /// Begins with the findings: what is wrong, what it does to clients, and the remedy. Then prints one line for each node
+    /// Begins with the findings: what is wrong, how it affects clients, and the remedy. Then prints one line for each node
     /// and one for each direction between two nodes: whether the link is up, how much data waits for it, how long writes
     /// take, and how old this information is.
     #[command(
-        after_help = "Exit codes: 0 shown, 1 a finding (with --check), 2 wrong command line, 3 no answer or a refusal"
+        after_help = "Exit codes: 0 shown, 1 a finding (with --check), 2 wrong command line, 3 no response or a rejection"
     )]
     Status(status::StatusArgs),
     /// Compares the nodes' lists of members
     ///
-    /// Prints one line for each node: its list, the nodes that it has as removed, the nodes that send to it and are not
-    /// in its list, and whether it is draining. Then it prints where nodes disagree.
-    #[command(after_help = "Exit codes: 0 they agree, 1 they disagree or a node has never answered, 2 wrong command \
-                      line, 3 no answer or a refusal")]
+    /// Prints one line for each node: its list, the nodes that it lists as removed, the nodes that send to it and are
+    /// not in its list, and whether it is draining. Then it prints where nodes disagree.
+    #[command(after_help = "Exit codes: 0 they agree, 1 they disagree or a node has never responded, 2 wrong command \
+                      line, 3 no response or a rejection")]
     Members(members::MembersArgs),
     /// Prepares a node to leave the cluster: stops its writes, and waits until the other nodes have all its data
     ///
     /// The node still serves reads and replicates. A restart ends the draining, as --undo does.
     #[command(
         after_help = "Exit codes: 0 every other configured node has all its data (or the node accepts writes, with \
-                      --undo), 1 some nodes still lack data, 2 wrong command line, 3 no answer or a refusal"
+                      --undo), 1 some nodes still lack data, 2 wrong command line, 3 no response or a rejection"
     )]
     Drain(drain::DrainArgs),
     /// Ends the loading of a node, so that a new cluster can start without some of its hosts
     ///
-    /// A node with a new data directory refuses most requests until it has the data of a peer, or has heard that no node has any.
-    /// After this command, it answers from the data that it has, and so do the peers that reach it.
-    #[command(after_help = "Exit codes: 0 the node is not loading, 2 wrong command line, 3 no answer or a refusal")]
+    /// A node with a new data directory rejects most requests until it has the data of a peer, or has heard that no node has any.
+    /// After this command, it serves the data that it has, and so do the peers that reach it.
+    #[command(after_help = "Exit codes: 0 the node is not loading, 2 wrong command line, 3 no response or a rejection")]
     Bootstrap(bootstrap::BootstrapArgs),
     /// Drops the cluster id of a stopped node, and keeps its data
     ///
@@ -161,16 +160,16 @@ pub enum CliCommand {
     /// change. Ctrl-C ends it.
     #[command(
         after_help = "Exit codes: 0 ended by Ctrl-C or because nobody reads the output, 2 wrong command line, 3 no \
-                      answer at the start, or the node no longer has the next changes"
+                      response at the start, or the node no longer has the next changes"
     )]
     Watch(watch::WatchArgs),
     /// Checks that nodes hold the same data, byte for byte
     ///
     /// Nodes that have the same writes must have the same data. If they differ, the command names the keys. While nodes
-    /// lack writes of each other, it repeats the comparison.
+    /// lack each other's writes, it repeats the comparison.
     #[command(
-        after_help = "Exit codes: 0 equal, 1 they differ, 2 wrong command line, 3 could not be compared: no answer, or \
-                      the nodes still have different writes"
+        after_help = "Exit codes: 0 equal, 1 they differ, 2 wrong command line, 3 could not be compared: no response, \
+                      or the nodes still have different writes"
     )]
     Verify(verify::VerifyArgs),
     /// Saves the whole state of a node, as of one instant, in a file; or keeps an archive of all writes
@@ -178,11 +177,11 @@ pub enum CliCommand {
     /// The node stays in service. The command checks every byte, and the file gets its name only when it is complete
     /// and on disk.
     #[command(
-        after_help = "Exit codes: 0 written (or intact, with --check), 1 damaged, too old or not a backup, or --follow was \
-                      stopped without the last writes, 2 wrong command line or FILE exists, 3 no answer or a refusal, or a file can't be read or written"
+        after_help = "Exit codes: 0 written (or intact, with --check), 1 damaged, too old or not a backup, or --follow was stopped without the last \
+                      writes, 2 wrong command line or FILE exists, 3 no response or a rejection, or a file can't be read or written"
     )]
     Backup(backup::BackupArgs),
-    /// Makes a data directory from a backup, or from a moment of an archive
+    /// Creates a data directory from a backup, or from a moment of an archive
     ///
     /// The command checks every byte of the backup. Options that are left out come from the node's settings: the
     /// environment, and then the file that CAUSEWAY_CONFIG names. A node that starts on the directory gets what it lacks
@@ -192,37 +191,37 @@ pub enum CliCommand {
                       empty, 3 a file can't be read or written. Start a node on the directory only after 0"
     )]
     Restore(backup::restore::RestoreArgs),
-    /// Brings the keys of a flush, or of another delete, back from an archive into the running cluster
+    /// Undoes a flush or another delete: restores its keys from an archive into the running cluster
     ///
     /// Keys that clients have changed since stay as they are, and the command names them. It can be repeated. The token needs the scopes
     /// admin and write.
     #[command(
         after_help = "Exit codes: 0 done, 1 the archive lacks something, or keys are lost or left over, 2 wrong command line, 3 no \
-                      answer or a refusal, a peer is away, the archive is behind, or the memory is too small"
+                      response or a rejection, a peer is unreachable, the archive is behind, or the memory is too small"
     )]
     Undo(undo::UndoArgs),
-    /// Copies keys from one Redis URL to another, with their expiries and databases
+    /// Copies keys from one Redis URL to another, with their expiries and databases, for example for a migration
     ///
     /// Either side can be Redis, Valkey or a node. Each key replaces the target's key of that name, so the command can be
     /// repeated. It prints a line for each key that it leaves out.
     #[command(
-        after_help = "Exit codes: 0 copied, 1 something was left out or still being written, or the selection looks mistaken, 2 wrong command line, 3 no answer or a refusal"
+        after_help = "Exit codes: 0 copied, 1 something was left out or still being written, or the selection looks mistaken, 2 wrong command line, 3 no response or a rejection"
     )]
     Copy(copy::CopyArgs),
-    /// Writes a folder for each host of a cluster or a set of shards, with TLS and a first token; adds, removes and replaces hosts
+    /// Writes a directory for each host of a cluster or a set of shards, with TLS and a first token; adds, removes and replaces hosts
     ///
-    /// Each folder is ready to start, with systemd or Compose. The command needs no node, and prints the steps that
-    /// remain. It saves each file that it replaces.
+    /// Each directory is ready to start, with systemd or Compose. The command needs no node, and prints the steps that remain. It
+    /// saves each file that it replaces.
     #[command(after_help = "Exit codes: 0 written, 2 wrong command line or DIR does not suit it (nothing was \
                       changed), 3 a file can't be read or written")]
     Init(init::InitArgs),
-    /// Makes a token for a client
+    /// Creates a token for a client
     ///
     /// Prints the token, which can't be shown again, and the line for the file that CAUSEWAY_TOKENS_FILE names. This
     /// line has only a hash of the token. The command needs no node.
-    #[command(after_help = "Exit codes: 0 made, 2 wrong command line, 3 it could not be made")]
+    #[command(after_help = "Exit codes: 0 created, 2 wrong command line, 3 it could not be created")]
     Token(credentials::TokenArgs),
-    /// Makes the secret that the nodes of a cluster share, unless the file has one
+    /// Creates the secret that the nodes of a cluster share, unless the file has one
     ///
     /// Each node reads it from the file that CAUSEWAY_SECRET_FILE names. The command needs no node.
     #[command(
@@ -239,7 +238,7 @@ pub enum CliCommand {
     },
     /// Exits with 0 if a node is ready; by default, the node that this environment configures
     ///
-    /// A node is ready if it answers GET /readyz with 200 within 2 s.
+    /// A node is ready if it responds to GET /readyz with 200 within 2 s.
     Healthcheck(healthcheck::HealthcheckArgs),
 }
 
@@ -334,7 +333,7 @@ fn tip_for(command: &clap::Command, word: &str) -> Option<String> {
         "ls" | "list" | "scan" => "keys",
         _ => config::nearest(&word, names()).or_else(|| names().find(|name| name.starts_with(&word)))?,
     };
-    Some(format!("there is '{meant}'"))
+    Some(format!("did you mean '{meant}'?"))
 }
 
 /// Splits the text of a setting that is a list. Trims each item, and drops empty items.

@@ -44,7 +44,7 @@ pub(super) async fn run(members: &MembersArgs) -> Result<(), CliError> {
     if !disagreements.is_empty() {
         problems.push(format!("the nodes disagree: {}", counted(disagreements.len() as u64, "difference")));
     }
-    problems.extend(cluster.never_answered().iter().map(|node| format!("{node} has never answered")));
+    problems.extend(cluster.never_answered().iter().map(|node| format!("{node} has never responded")));
     if problems.is_empty() { Ok(()) } else { Err(CliError::Negative(problems.join("; "))) }
 }
 
@@ -200,7 +200,7 @@ impl MembersAnswer {
         }
         let head = format!("cluster '{}' as node {} knows it, {}", shown(&self.cluster), self.node, shown(&self.at));
         let verdict = match disagreements {
-            [] => "nodes agree, as far as they have told".to_owned(),
+            [] => "nodes agree, according to their last reports".to_owned(),
             some => format!("nodes disagree:\n  {}", some.join("\n  ")),
         };
         format!("{head}\n\n{table}\n\n{verdict}")
@@ -253,7 +253,7 @@ mod tests {
         assert_eq!(lines[2], "NODE LIST REMOVED UNKNOWN DRAINING VERSION REPORTED ADDRESS");
         assert_eq!(lines[3], "0 0,1 2 - no 0.1.0 now -");
         assert_eq!(lines[4], "1 0,1 2 - yes 0.1.0 now http://node1:7000");
-        assert_eq!(lines.last().unwrap(), "nodes agree, as far as they have told");
+        assert_eq!(lines.last().unwrap(), "nodes agree, according to their last reports");
     }
 
     #[test]

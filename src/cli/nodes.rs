@@ -33,7 +33,7 @@ pub(super) struct NodeAddresses {
     /// else 127.0.0.1:8000).
     #[arg(long = "node", env = "CAUSEWAY_NODE", hide_env_values = true, value_name = "URL", value_delimiter = ',')]
     nodes: Vec<String>,
-    /// A PEM file with the authorities that certify nodes at https://; the authorities of the system are not trusted
+    /// A PEM file with the CA certificates to trust for nodes at https://; the CAs of the system are not trusted
     #[arg(long, env = "CAUSEWAY_TLS_CA_FILE", hide_env_values = true, value_name = "FILE")]
     // A `String`, because clap rejects an empty `PathBuf`, and an empty variable must count as not set.
     ca_file: Option<String>,
@@ -55,7 +55,7 @@ impl NodeAddresses {
         let authorities = match self.ca_file.as_ref().filter(|path| is_secure && !path.is_empty()).map(Path::new) {
             Some(path) => Some(read_authorities(path)?),
             None if is_secure => {
-                let why = "https:// needs a certificate authority: set --ca-file or CAUSEWAY_TLS_CA_FILE";
+                let why = "https:// needs a CA certificate: set --ca-file or CAUSEWAY_TLS_CA_FILE";
                 return Err(CliError::Usage(why.to_owned()));
             }
             None => None,

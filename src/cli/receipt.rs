@@ -13,7 +13,7 @@ use super::output::{self, BAD, GOOD, Table, styled};
 pub struct ReceiptArgs {
     /// The write's dot, as `set` prints it
     dot: String,
-    /// Prints the node's answer in JSON
+    /// Prints the node's response in JSON
     #[arg(long)]
     json: bool,
     #[command(flatten)]

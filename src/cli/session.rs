@@ -16,18 +16,18 @@ use super::failure::CliError;
 /// If a node lacks ops of the causal context, the error message names at most this many origins of those ops.
 const MAX_LACKING: usize = 4;
 
-/// The options for a session.
+/// The options for a causal session.
 #[derive(Clone, Debug, Args)]
 pub(super) struct SavedSession {
-    /// The causal context to send: the Causal-Context of an earlier answer
+    /// The causal context to send: the Causal-Context of an earlier response
     ///
     /// The node waits until it has everything in this context, so that you read your own writes at any node. A write
     /// replaces only the values that the context includes.
     #[arg(long, value_name = "CONTEXT", conflicts_with = "context_file")]
     context: Option<String>,
-    /// A file with the context to send; the context of the answer replaces it
+    /// A file with the context to send; the context of the response replaces it
     ///
-    /// The file need not exist yet. Commands that use the same file form one session.
+    /// The file need not exist yet. Commands that use the same file form one causal session.
     #[arg(long, value_name = "FILE")]
     context_file: Option<PathBuf>,
     /// How long the node may wait for everything in the context [default: the node's own limit, 2]
@@ -118,7 +118,7 @@ fn read_or_empty(path: &Path) -> Result<String, CliError> {
 }
 
 fn describe(Lack { origin, wanted, have, obtainable, .. }: &Lack) -> String {
-    let outlook = if *obtainable { "the rest can still come" } else { "no node has the rest any more" };
+    let outlook = if *obtainable { "the rest may still arrive" } else { "no node has the rest any more" };
     match origin.strip_prefix(&format!("{}.", NodeId::GROUP)) {
         Some(incarnation) => {
             format!("the node has {have} of {wanted} ordered ops of incarnation {incarnation}, {outlook}")

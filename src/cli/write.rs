@@ -26,7 +26,7 @@ pub(super) struct WriteArgs {
     /// write
     #[arg(long, value_name = "NAME")]
     idempotency_key: Option<String>,
-    /// Prints the node's answer in JSON
+    /// Prints the node's response in JSON
     #[arg(long)]
     pub(super) json: bool,
     #[command(flatten)]
@@ -83,7 +83,7 @@ impl WriteArgs {
             false => output::line(written.sums.values().next().unwrap_or(&written.dot))?,
         }
         if answer.header("idempotency-replayed") == Some("true") {
-            output::note("this write was made before, and was not made again");
+            output::note("this write was already applied, and was not repeated");
         }
         check_acks(&answer)?;
         Ok(written)
@@ -105,7 +105,7 @@ impl WriteArgs {
         }
         let answer = match client.send(&self.session.apply(request)?).await {
             Err(NoAnswer { tried, sent: true }) => {
-                let why = format!("no answer from {tried}; the node may have made the write; {remedy}");
+                let why = format!("no response from {tried}; the node may have applied the write; {remedy}");
                 return Err(CliError::Failed(why));
             }
             answer => answer?,

@@ -235,13 +235,13 @@ fn log_changes(old: &GroupStatus, new: &GroupStatus) {
     }
     match new.group_state {
         unchanged if unchanged == old.group_state => {}
-        GroupState::Partitioned => tracing::warn!("this node has no primary, and refuses writes to ordered databases"),
+        GroupState::Partitioned => tracing::warn!("this node has no primary, and rejects writes to ordered databases"),
         GroupState::WithoutQuorum => tracing::warn!(
-            "this node has no primary, and its side writes apart: ids, locks and jobs can repeat. To refuse such writes, run three nodes \
-             or more with CAUSEWAY_REDIS_ORDERED_MAJORITY=1"
+            "this node has no primary, and its side of the partition writes without a quorum: ids, locks and jobs can repeat. To reject \
+             such writes, run three nodes or more with CAUSEWAY_REDIS_ORDERED_MAJORITY=1"
         ),
         GroupState::Unordered => {
-            tracing::warn!("writes to ordered databases are local, because a peer has no ordered databases");
+            tracing::warn!("writes to ordered databases are not ordered, because a peer has no ordered databases");
         }
         GroupState::Led if matches!(old.group_state, GroupState::Partitioned | GroupState::WithoutQuorum) => {
             tracing::info!("this node has a primary again");

@@ -46,7 +46,7 @@ impl ConsensusGroup {
     /// `journal` is the content of the journal file, if that file exists.
     pub fn new(options: GroupOptions, host: Arc<dyn GroupHost>, journal: Option<&[u8]>) -> Self {
         let stored = journal.and_then(|file| {
-            let warn = |error: &_| tracing::error!(%error, "the journal of the ordered databases is DAMAGED: this node joins anew");
+            let warn = |error: &_| tracing::error!(%error, "the journal of the ordered databases is DAMAGED: this node rejoins the Raft group");
             journal::decode(file).inspect_err(warn).ok()
         });
         let context = Arc::new(GroupContext::new(options, host));

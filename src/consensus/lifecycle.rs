@@ -60,7 +60,7 @@ impl<'a> MemberLifecycle<'a> {
     }
 
     fn fail(&mut self, failure: RaftFailure) {
-        tracing::error!(error = failure.0, "Raft has ended, and this node keeps its journal");
+        tracing::error!(error = failure.0, "Raft has stopped, and this node keeps its journal");
         self.failure = Some(failure);
     }
 
@@ -92,7 +92,7 @@ impl<'a> MemberLifecycle<'a> {
         let invitation = self.group.invitation.lock().take();
         let is_free = self.tasks.is_none() && self.kept_while_removed.is_none() && !self.has_failed();
         if let Some(joining) = invitation.filter(|joining| is_free && joining.own == self.group.own()) {
-            tracing::info!("this node joins the group of node {} for the ordered databases", joining.inviter.node);
+            tracing::info!("this node joins the Raft group of node {} for the ordered databases", joining.inviter.node);
             self.start_member(joining).await;
         }
     }
@@ -134,7 +134,7 @@ impl<'a> MemberLifecycle<'a> {
             _ if !context.replica_view().includes(&awaited.vector) => self.awaited = Some(awaited),
             FormingAction::ApplyRestAndLeave => self.leave_doomed(true).await,
             FormingAction::Found => {
-                tracing::info!("this node founds a group for the ordered databases");
+                tracing::info!("this node creates a Raft group for the ordered databases");
                 self.start_member(forming::founding(context.random().max(NO_GROUP + 1), reports, awaited.vector)).await;
                 if let Some(tasks) = &self.tasks {
                     let _ = tasks.member.raft.trigger().elect(false).await;
@@ -192,16 +192,14 @@ impl<'a> MemberLifecycle<'a> {
 
     pub(crate) async fn leave_for_rival(&mut self) {
         if self.tasks.is_some() {
-            tracing::warn!(
-                "this node joins another group for the ordered databases, which has taken the place of its own"
-            );
+            tracing::warn!("this node joins another Raft group for the ordered databases, which has replaced its own");
             self.leave(false).await;
         }
     }
 
     async fn leave_doomed(&mut self, applies_rest: bool) {
         tracing::warn!(
-            "this node leaves its group for the ordered databases, which can't go on: writes that only lost voters had are gone"
+            "this node leaves its Raft group for the ordered databases, which can't continue: writes that only lost voters had are gone"
         );
         self.leave(applies_rest).await;
     }

@@ -52,7 +52,7 @@ pub(crate) struct RaftLink {
 
 /// Returns the error after which `openraft` backs off and retries.
 fn unreachable() -> Unreachable<RaftTypes> {
-    Unreachable::from_string("the member has not taken the call")
+    Unreachable::from_string("the member has not accepted the call")
 }
 
 impl RaftLink {

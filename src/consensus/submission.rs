@@ -236,6 +236,6 @@ async fn send_until_taken(member: &RaftMember, leader: LeaderId, request: Vec<By
         // caller cancels it when an entry of the next term decides the outcome of the batches.
         let _ = context.view.subscribe().wait_for(|view| view.route == WriteRoute::Primary(leader)).await;
     }
-    tracing::warn!("commands are in doubt, because node {} does not answer them", leader.voter.node);
+    tracing::warn!("commands are in doubt, because node {} does not reply to them", leader.voter.node);
     Err(BatchOutcome::InDoubt)
 }

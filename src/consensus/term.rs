@@ -124,7 +124,7 @@ impl LedTerm {
         if self.unreached_since.is_some_and(|since| since.elapsed() < delay) {
             return false;
         }
-        tracing::info!("this node hands the role of the primary to node {}, because {}", successor.node, reason.text());
+        tracing::info!("this node transfers the primary role to node {}, because {}", successor.node, reason.text());
         self.transfer_began = Some(Instant::now());
         let _ = self.member.raft.trigger().transfer_leader(successor).await;
         true

@@ -97,10 +97,10 @@ impl Watchdog {
             *since = now;
         }
         if state.has_sick_disk {
-            return Some("its disk takes no writes");
+            return Some("its disk accepts no writes");
         }
         state.proposed.take_if(|(since, limit)| now - *since > *limit)?;
         state.rests_until = has_other_majority.then_some(now + REST);
-        Some("a majority answers it, but does not take its writes")
+        Some("a quorum responds to it, but does not accept its writes")
     }
 }

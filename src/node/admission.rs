@@ -44,7 +44,7 @@ use crate::peers::versions::{OlderPeer, VersionCheck};
 
 /// This node takes no client writes because it is being drained. Nothing changed.
 #[derive(Clone, Copy, Debug, thiserror::Error)]
-#[error("this node is being drained: it takes no more writes, and is about to be stopped; write to another node")]
+#[error("this node is being drained: it rejects writes, and is about to be stopped; write to another node")]
 pub struct Draining;
 
 #[derive(Debug, thiserror::Error)]

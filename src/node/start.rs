@@ -257,14 +257,14 @@ fn warn_of_incarnations(view: &View, own: NodeId) {
         tracing::error!(
             had,
             limit = MAX_INCARNATIONS,
-            "this node's id has used all its incarnations: it takes NO WRITES; replace it with a node that has another id"
+            "this node's id has used all its incarnations: it REJECTS ALL WRITES; replace it with a node that has another id"
         );
     } else if had >= MAX_INCARNATIONS / 10 * 9 {
         tracing::warn!(
             had,
             limit = MAX_INCARNATIONS,
-            "this node was restarted very often: when it has had its last incarnation it takes no writes; put one with \
-             another id in its place"
+            "this node was restarted very often: after its last incarnation it rejects writes; replace it with a node \
+             that has another id"
         );
     }
 }

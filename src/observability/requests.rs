@@ -11,7 +11,7 @@ use crate::register::{counter, counter_by, histogram};
 pub const SECONDS: [f64; 15] =
     [0.0001, 0.00025, 0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 5.0, 30.0];
 
-pub(crate) const WAITS_HELP: &str = "Commands of the Redis protocol that had to wait for room, by limit.";
+pub(crate) const WAITS_HELP: &str = "Commands of the Redis protocol that had to wait for memory, by limit.";
 
 /// The metrics that both ports share. Cheap to clone.
 #[derive(Clone, Debug)]
@@ -28,15 +28,15 @@ impl RequestMetrics {
     pub fn register(registry: &Registry) -> Self {
         let writes = Opts::new(
             "causeway_write_duration_seconds",
-            "From the acceptance of a client's write to when it was durable and visible on this node.",
+            "Time from accepting a client's write until it was durable and visible on this node.",
         );
         let refused = Opts::new(
             "causeway_overload_refusals_total",
-            "Requests refused because the node was overloaded, by limit.",
+            "Requests rejected because the node was overloaded, by limit.",
         );
         let delayed = Opts::new("causeway_overload_waits_total", WAITS_HELP);
         let denied =
-            Opts::new("causeway_client_refusals_total", "Requests of clients that access control refused, by reason.");
+            Opts::new("causeway_client_refusals_total", "Requests of clients that access control rejected, by reason.");
         Self {
             writes: histogram(registry, writes, &SECONDS),
             refused_bodies: counter(registry, refused.clone().const_label("limit", "bodies")),

@@ -110,7 +110,7 @@ pub(crate) const OVERFLOW: CommandError = error("increment or decrement would ov
 pub(crate) const PUBLISH_AT_SHARD: CommandError = CommandError {
     code: "ERR",
     message: Cow::Borrowed(
-        "PUBLISH would not reach the subscribers at other shards: use SPUBLISH, or a cluster of its own for these messages",
+        "PUBLISH would not reach the subscribers at other shards: use SPUBLISH, or a separate cluster for pub/sub",
     ),
     scope: ErrorScope::Batch,
     limit: None,
@@ -168,7 +168,7 @@ impl From<PatternTooLong> for CommandError {
 
 impl From<RetryReason> for CommandError {
     fn from(reason: RetryReason) -> Self {
-        Self { scope: ErrorScope::Retry(reason), ..error("the node has no room for the command") }
+        Self { scope: ErrorScope::Retry(reason), ..error("the node has no memory for the command") }
     }
 }
 
@@ -192,10 +192,10 @@ impl From<KeyspaceError> for CommandError {
             KeyspaceError::Interrupted(Interruption::Work) => BatchDemand::LONG.into(),
             KeyspaceError::Interrupted(Interruption::Memory) => BatchDemand::LARGE.into(),
             KeyspaceError::Interrupted(Interruption::Time) => {
-                Self { scope: ErrorScope::Deadline, ..coded("ERR", "the time is over") }
+                Self { scope: ErrorScope::Deadline, ..coded("ERR", "the time limit was exceeded") }
             }
             KeyspaceError::NoPosition => {
-                refusal("ERR", "too many elements were inserted at this place: write the list anew with RPUSH")
+                refusal("ERR", "too many elements were inserted at this place: rewrite the list with RPUSH")
                     .by_limit(NO_SETTING)
             }
             KeyspaceError::NameCollision => refusal(

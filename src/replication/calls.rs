@@ -144,7 +144,7 @@ fn reason(reply: &PeerReply) -> Option<RejectReason> {
 fn refused(reply: &PeerReply) -> PushFailure {
     let why = match (reply.status, reason(reply)) {
         (_, Some(refusal)) => explained(refusal),
-        (StatusCode::UNAUTHORIZED, None) => "it refuses this node's requests for an unknown reason",
+        (StatusCode::UNAUTHORIZED, None) => "it rejects this node's requests for an unknown reason",
         (status, None) => return PushFailure::of_status(status, reply.shown()),
     };
     PushFailure::NotAdmitted(why.to_owned())
@@ -162,7 +162,7 @@ fn explained(refusal: RejectReason) -> &'static str {
         RejectReason::UnknownKey(_) => {
             "it does not know the secret that this node signs with: see CAUSEWAY_SECRET_FILE and CAUSEWAY_CLUSTER of both"
         }
-        RejectReason::OtherChallenge => "another process answers each attempt: two processes share its address",
+        RejectReason::OtherChallenge => "another process responds to each attempt: two processes share its address",
         RejectReason::Malformed => "it can't read how this node signs: upgrade the older of them",
         RejectReason::WrongMac | RejectReason::Replayed | RejectReason::BodyAltered => {
             "this node's requests are altered or repeated on the way"

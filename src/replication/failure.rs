@@ -14,7 +14,7 @@ use causeway_protocol::replica::Rejection;
 pub(super) enum PushFailure {
     #[error("the data to send can't be read: {0}")]
     Unreadable(String),
-    #[error("its name can't be looked up: {0}")]
+    #[error("its host name can't be resolved: {0}")]
     Lookup(String),
     #[error("no connection: {0}")]
     Connect(String),
@@ -30,19 +30,19 @@ pub(super) enum PushFailure {
     Unavailable(String),
     #[error("it did not accept the next chunk of the state transfer")]
     NotTaken,
-    #[error("it answered {0}: {1}")]
+    #[error("it responded with {0}: {1}")]
     Unexpected(StatusCode, String),
     #[error("it speaks TLS, but this node calls it by http://: write https:// in CAUSEWAY_PEERS")]
     TlsNeeded,
-    #[error("its release does not work beside this node's. {UPGRADE_ADVICE}")]
+    #[error("its release is incompatible with this node's. {UPGRADE_ADVICE}")]
     Incompatible,
     #[error("{0}")]
     NotAdmitted(String),
-    #[error("its answer {0}: the sender lacks the cluster's secret, or the answer was altered on the way")]
+    #[error("its response {0}: the sender lacks the cluster's secret, or the response was altered on the way")]
     NotProven(UnverifiedAnswer),
-    #[error("its answer can't be read: {0}")]
+    #[error("its response can't be read: {0}")]
     Undecodable(#[from] FormatError),
-    #[error("its answer has more than {0} bytes")]
+    #[error("its response has more than {0} bytes")]
     AnswerTooLarge(usize),
 }
 

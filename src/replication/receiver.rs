@@ -117,7 +117,7 @@ async fn push(State(endpoint): State<Endpoint>, request: Request) -> Result<Resp
         let weight = push.ops.iter().map(|op| op.weight()).max().unwrap_or(0);
         if weight > memory_pool.largest_write() {
             let limit =
-                format!("a write may weigh at most {} bytes (CAUSEWAY_MEMORY_BYTES)", memory_pool.largest_write());
+                format!("a write may have at most {} bytes (CAUSEWAY_MEMORY_BYTES)", memory_pool.largest_write());
             return Err(CallRefusal::Bad(StatusCode::PAYLOAD_TOO_LARGE, limit));
         }
         let _large_reservation = memory_pool.reserve_for_write(weight, reservation.charged()).await;
@@ -212,7 +212,7 @@ impl Endpoint {
         }
         let mut logged = self.logged.lock();
         if logged.len() < MAX_LOGGED && logged.insert(error.to_string()) {
-            tracing::warn!(%error, "refusing a message from a peer of another version: {error}");
+            tracing::warn!(%error, "rejecting a message from a peer of another version: {error}");
         }
     }
 }

@@ -19,7 +19,7 @@ impl Resolve for SystemResolver {
     fn resolve(&self, name: Name) -> Resolving {
         let permit = FREE_LOOKUPS.try_acquire();
         Box::pin(async move {
-            let permit = permit.map_err(|_| format!("{MAX_LOOKUPS} look-ups have not ended yet"))?;
+            let permit = permit.map_err(|_| format!("{MAX_LOOKUPS} DNS lookups are still in progress"))?;
             let (reply, found) = oneshot::channel();
             let look_up = move || {
                 let _permit = permit;

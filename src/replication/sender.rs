@@ -289,12 +289,12 @@ impl Sender {
             tracing::info!(
                 %peer,
                 keys = all_keys,
-                "node{peer} needs a state transfer: sending it this node's whole state, about {all_keys} keys"
+                "node{peer} needs a state transfer: sending it this node's full state, about {all_keys} keys"
             );
         }
         if *outcome == ChunkOutcome::All {
             let seconds = transfer.seconds();
-            tracing::info!(%peer, keys, bytes, seconds, "node{peer} has this node's whole state after {seconds:.1} s: {keys} keys, {bytes} bytes");
+            tracing::info!(%peer, keys, bytes, seconds, "node{peer} has received this node's state after {seconds:.1} s: {keys} keys, {bytes} bytes");
             self.end_transfer();
         } else {
             self.handle.transfers().set_sending(self.link, Some(transfer.progress));
@@ -307,7 +307,7 @@ impl Sender {
         let Some(transfer) = &self.transfer else { return };
         let TransferProgress { peer, keys, bytes, .. } = transfer.progress;
         let _entered = transfer.span.record("causeway.given_up", why).clone().entered();
-        tracing::info!(%peer, keys, bytes, why, "the transfer of this node's state to node{peer} is given up: {why}");
+        tracing::info!(%peer, keys, bytes, why, "the state transfer to node{peer} was aborted: {why}");
         self.end_transfer();
     }
 
@@ -378,7 +378,7 @@ impl Sender {
         if let Err(failure @ PushFailure::Incompatible) = outcome
             && contacts.record_incompatible(self.link)
         {
-            tracing::warn!("the peer at {} counts as away: {failure}", self.transport.url);
+            tracing::warn!("the peer at {} counts as unreachable: {failure}", self.transport.url);
         }
         let (node, error) = match outcome {
             Ok(answer) => (Some(answer.receiver.node), None),

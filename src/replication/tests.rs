@@ -123,8 +123,8 @@ async fn unsigned_answer_is_refused_with_a_secret() {
     let proof = format!("causeway-peer-auth: v1 {}\r\n", "A".repeat(43));
     signed.splice(17..17, proof.into_bytes());
     let cases = [
-        ("answer-not-authenticated", good(), "its answer is not signed"),
-        ("answer-not-authenticated", signed, "its answer does not match its signature"),
+        ("answer-not-authenticated", good(), "its response is not signed"),
+        ("answer-not-authenticated", signed, "its response does not match its signature"),
         ("unexpected-answer", response("404 Not Found", "text/plain", b""), "404"),
         ("not-authenticated", refused("no-secret"), "this node has a secret and it has none"),
         ("not-authenticated", refused("unknown-key"), "it does not know the secret"),
@@ -177,7 +177,7 @@ async fn version_mismatch_is_reported() {
     let answer = response("200 OK", message::CONTENT_TYPE, &message::encode_answer(&newer));
     let failure = fails(&peer(vec![answer]).await).await;
     let expected =
-        "its answer can't be read: node 1 speaks versions 10 to 11 of the protocol, this node versions 8 to 9";
+        "its response can't be read: node 1 speaks versions 10 to 11 of the protocol, this node versions 8 to 9";
     assert!(failure.to_string().starts_with(expected), "{failure}");
 }
 

@@ -62,7 +62,7 @@ impl Observer for Recorder {
         let record_event = |kind, text, key, events| self.incidents.record(kind, text, key, events);
         match incident {
             NodeIncident::DuplicateDelivery(key) => {
-                let text = "consumers got elements that another node gave out, too";
+                let text = "consumers received elements that another node also delivered";
                 record_event(FindingKind::DuplicateDeliveries, text, Some(&**key), 1);
             }
             NodeIncident::LostUpdate(key) => {
@@ -77,7 +77,7 @@ impl Observer for Recorder {
                 record_event(FindingKind::WroteWithoutQuorum, text, None, 1);
             }
             NodeIncident::ForcedExpiry { keys } => {
-                let text = "the disk is low, so expired values were removed without waiting for all members";
+                let text = "disk space is low, so expired values were removed without waiting for all members";
                 record_event(FindingKind::ExpiryForced, text, None, keys);
             }
             NodeIncident::CacheExcess => {

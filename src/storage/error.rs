@@ -63,7 +63,7 @@ pub enum OpenError {
     Restoring { path: PathBuf },
     /// The directory's files are damaged, or don't match each other.
     #[error(
-        "{path} is damaged: {problem}; move the directory away and start with an empty one (its peers send their \
+        "{path} is damaged: {problem}; move the directory elsewhere and start with an empty one (its peers send their \
          data, and writes that only this node had are lost), or restore a backup"
     )]
     Damaged { path: PathBuf, problem: String },

@@ -44,9 +44,9 @@ fn remedy(error: &io::Error) -> String {
         (ErrorKind::QuotaExceeded, _) => "free space on its file system, or raise the quota",
         (ErrorKind::FileTooLarge, _) => "raise the limit for the size of files (ulimit -f)",
         (_, Some(Errno::MFILE | Errno::NFILE)) => "raise the limit for open files (ulimit -n)",
-        (ErrorKind::NotFound, _) => "put it back, and keep other programs from changing the data directory",
+        (ErrorKind::NotFound, _) => "restore it, and keep other programs from changing the data directory",
         (ErrorKind::NotADirectory | ErrorKind::IsADirectory | ErrorKind::AlreadyExists, _) => {
-            "move away what is in its place, or choose another data directory"
+            "remove what is in its place, or choose another data directory"
         }
         (ErrorKind::ResourceBusy | ErrorKind::DirectoryNotEmpty, _) => "stop the other program that uses it",
         (ErrorKind::Unsupported, _) | (_, Some(Errno::NOLCK)) => "move the data directory to a local file system",

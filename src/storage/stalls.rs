@@ -94,7 +94,7 @@ impl Drop for DiskWait<'_> {
         let waited = self.start.elapsed();
         self.waits.record_ended(self.start..self.start + waited);
         if waited > MAX_DISK_WAIT && self.waits.stall().is_none() {
-            tracing::warn!("the disk has answered after {} s", waited.as_secs());
+            tracing::warn!("the disk has responded after {} s", waited.as_secs());
         }
     }
 }

@@ -146,7 +146,7 @@ impl ClientBuilder {
         let Self { nodes, token, timeout, attempt_timeout, connect_timeout, wait, tls, follows_redirects } = self;
         checked_timeout(timeout)?;
         if attempt_timeout.is_zero() || connect_timeout.is_zero() {
-            return Err(Error::Unusable("timeouts must be more than nothing".to_owned()));
+            return Err(Error::Unusable("timeouts must be greater than 0".to_owned()));
         }
         checked_header("token", token.as_deref().unwrap_or_default())?;
         let nodes = Nodes::new(nodes)?;

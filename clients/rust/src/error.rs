@@ -15,7 +15,7 @@ pub enum Error {
     #[error(transparent)]
     Refused(Box<Problem>),
     /// No node answered in time. Nothing was changed.
-    #[error("no node answers: {}", joined(reasons))]
+    #[error("no node responds: {}", joined(reasons))]
     Unreachable {
         /// The last failure of each node that was tried, by URL.
         reasons: BTreeMap<String, String>,
@@ -24,7 +24,7 @@ pub enum Error {
     #[error(transparent)]
     OutcomeUnknown(Box<OutcomeUnknown>),
     /// The answer does not come from a Causeway node, or this crate does not understand it.
-    #[error("an answer is not as a node's: {0}")]
+    #[error("invalid response: {0}")]
     BadAnswer(String),
     /// The node left out some siblings of a key: they are not text, or too large for one answer. Writing a merge of the other siblings
     /// would delete the omitted ones.
@@ -77,7 +77,7 @@ fn joined(reasons: &BTreeMap<String, String>) -> String {
 ///
 /// After [`delete_prefix`](crate::Session::delete_prefix), `values` and `idempotency_key` are empty: call it again.
 #[derive(Clone, Debug, thiserror::Error)]
-#[error("whether the write was made at {node} is unknown: {reason}")]
+#[error("the outcome of the write at {node} is unknown: {reason}")]
 #[non_exhaustive]
 pub struct OutcomeUnknown {
     /// The URL of the node to which the write was sent.

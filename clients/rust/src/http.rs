@@ -106,7 +106,7 @@ impl Wire {
             Ok(sent) => sent.map_err(failure),
             Err(_) => {
                 let sent = is_taken.load(Ordering::SeqCst);
-                let lacking = if sent { "answer" } else { "connection" };
+                let lacking = if sent { "response" } else { "connection" };
                 Err(Failure { sent, silent: true, reason: format!("no {lacking} in time"), cause: None })
             }
         }
@@ -177,12 +177,12 @@ async fn whole(mut response: Response, deadline: Instant) -> Outcome {
             Ok(Ok(None)) => return Ok(answer),
             Ok(Err(error)) => return Err(failure(error)),
             Err(_) => {
-                let reason = "the answer did not come whole in time".to_owned();
+                let reason = "timed out while reading the response".to_owned();
                 return Err(Failure { sent: true, silent: true, reason, cause: None });
             }
         }
     }
-    Err(Failure::bad_answer(format_args!("the answer has more than {MAX_ANSWER_BYTES} bytes")))
+    Err(Failure::bad_answer(format_args!("the response has more than {MAX_ANSWER_BYTES} bytes")))
 }
 
 fn head(response: &Response) -> Answer {

@@ -252,5 +252,5 @@ impl Session {
 }
 
 fn key_is_missing() -> Error {
-    Error::BadAnswer("it lacks the key that was asked for".to_owned())
+    Error::BadAnswer("it lacks the requested key".to_owned())
 }

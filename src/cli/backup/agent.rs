@@ -112,7 +112,7 @@ pub(super) async fn run(arguments: &BackupArgs) -> Result<(), CliError> {
             format!("may lack the writes since {}", times::shown(end.start.horizon))
         }
         Some(_) => "may lack the writes of most nodes".to_owned(),
-        None => "has no whole backup for its newest writes".to_owned(),
+        None => "has no complete backup for its newest writes".to_owned(),
     };
     Err(CliError::Negative(format!("stopped, and the archive {lack}")))
 }
@@ -130,7 +130,7 @@ impl BackupAgent<'_> {
             let (state, pause) = match self.run_round().await {
                 Ok(offer) => (offer.describe(), offer.pause()),
                 Err(error) if self.time.load(Relaxed) == 0 && is_refusal(&error) => return error,
-                Err(error) => (format!("the archive stands still: {error}"), RETRY_PAUSE),
+                Err(error) => (format!("the archive is stalled: {error}"), RETRY_PAUSE),
             };
             if state != reported || (pause == RETRY_PAUSE && reported_at.elapsed() > REPORT_INTERVAL) {
                 output::note(&state);
@@ -156,7 +156,7 @@ impl BackupAgent<'_> {
             if *reached >= *stopped.get_or_insert(*time) && *supply == OpSupply::All && has_backup {
                 for peer in unreachable {
                     output::note(format_args!(
-                        "the archive may lack writes that only {peer} has, which does not answer"
+                        "the archive may lack writes that only {peer} has, which is unreachable"
                     ));
                 }
                 return;
@@ -236,7 +236,7 @@ impl BackupAgent<'_> {
         let had_end = self.archive.end().is_some();
         self.archive.restart_at(&offer.answer)?;
         if had_end {
-            output::note(format_args!("the archive goes on after a gap: {why}"));
+            output::note(format_args!("the archive continues after a gap: {why}"));
         }
         self.stuck_since = None;
         offer.answer.supply = OpSupply::All;
@@ -256,7 +256,7 @@ fn keep_dropping(directory: PathBuf, keep: Duration, time: Arc<AtomicU64>) {
             if let Err(error) =
                 Archive::open(&directory).and_then(|archive| archive.drop_before(times::earlier(now, keep)))
             {
-                output::note(format_args!("old files stay: {error}"));
+                output::note(format_args!("can't delete old files: {error}"));
                 thread::sleep(REPORT_INTERVAL);
             }
         }

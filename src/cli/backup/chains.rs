@@ -134,7 +134,7 @@ impl ChainMaker {
     }
 
     fn fail(&mut self, why: &str) {
-        output::note(format_args!("a backup has failed, and is tried again in {} s: {why}", self.pause.as_secs()));
+        output::note(format_args!("a backup failed; retrying in {} s: {why}", self.pause.as_secs()));
         self.back_off();
     }
 

@@ -53,7 +53,7 @@ async fn fetch(
 ) -> Result<(FetchedOps, String), CliError> {
     let mut answer = of_type(client.ask(request).await?, CONTENT_TYPE)?;
     let node = answer.node.clone();
-    let interrupted = || CliError::Failed(format!("{node}: the answer was interrupted"));
+    let interrupted = || CliError::Failed(format!("{node}: the response was interrupted"));
     let mut body = Vec::new();
     while let Some(chunk) = timeout(TIMEOUT, answer.chunk()).await.ok().and_then(Result::ok).ok_or_else(interrupted)? {
         body.extend_from_slice(&chunk);

@@ -27,7 +27,7 @@ pub(super) fn check_age(directory: &Path, max_age: Duration) -> Result<(), CliEr
     // clocks were ahead, the stored horizon is later than the truth. So cap it at the time of the archive's last modification.
     let horizon = end.start.horizon.min(clock::of_system(archive.modified()?).plus(FILE_TIME_ERROR_MS));
     let why = if end.backup.is_none() {
-        "has no whole backup for its newest writes".to_owned()
+        "has no complete backup for its newest writes".to_owned()
     } else if horizon == WallMs(0) {
         "may lack writes: its node has not reached most of the others".to_owned()
     } else if end.start.horizon > clock::now().plus(times::CLOCK_TOLERANCE_MS) {
@@ -76,9 +76,9 @@ fn as_text(survey: &ArchiveSurvey, depth: SurveyDepth<'_>) -> String {
     let mut deletes = match depth {
         SurveyDepth::AllBytes if survey.faults.is_empty() => return format!("{times}\n\nall files are intact"),
         SurveyDepth::AllBytes => return times.to_string(),
-        SurveyDepth::Flushes if survey.deletes.is_empty() => return format!("{times}\n\nno flushes in these times"),
+        SurveyDepth::Flushes if survey.deletes.is_empty() => return format!("{times}\n\nno flushes in this period"),
         SurveyDepth::Deletes(_) if survey.deletes.is_empty() => {
-            return format!("{times}\n\nno such deletes in these times");
+            return format!("{times}\n\nno such deletes in this period");
         }
         SurveyDepth::Flushes => Table::new(&["FLUSHED AT", "DATABASES", "KEYS", "NODE", "FIRST DOT"]),
         SurveyDepth::Deletes(_) => Table::new(&["DELETED AT", "DATABASES", "KEYS", "NODE", "DOT", "SUCH AS"]),

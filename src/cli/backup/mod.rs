@@ -33,11 +33,11 @@ pub struct BackupArgs {
     /// Keeps an archive in the directory FILE, until it is stopped: backups, and each write that follows
     #[arg(long, conflicts_with_all = ["check", "from", "list", "force", "json"])]
     follow: bool,
-    /// Drops from the archive what no moment within this time needs, such as 7d. Without --follow, it deletes the cluster's older
-    /// files *.backup beside FILE
+    /// Keeps only what is needed to restore any moment within this time, such as 7d. Without --follow, it deletes the cluster's
+    /// older files *.backup beside FILE
     #[arg(long, value_name = "TIME", value_parser = times::duration, conflicts_with_all = ["check", "from", "list"])]
     keep: Option<Duration>,
-    /// How long the follower waits for a node that can continue the archive, before it leaves a gap
+    /// How long the backup agent waits for a node that can continue the archive, before it leaves a gap
     #[arg(long, value_name = "TIME", value_parser = times::duration, default_value = "1m", requires = "follow")]
     patience: Duration,
     /// Only checks that the archive is not older than this, such as 5m; needs no node
@@ -113,10 +113,10 @@ async fn take(backup: &BackupArgs) -> Result<(), CliError> {
     let mut stop = StopSignals::new()?;
     let mut written = BackupFile::create(file, *force).map_err(|error| match error {
         BackupError::Exists { path } if path == *file => {
-            CliError::Usage(format!("{} is there already; --force replaces it", path.display()))
+            CliError::Usage(format!("{} already exists; --force replaces it", path.display()))
         }
         BackupError::Exists { path } => CliError::Usage(format!(
-            "{} is there: another backup is being written, or one was interrupted; --force replaces it",
+            "{} exists: another backup is being written, or one was interrupted; --force replaces it",
             path.display()
         )),
         other => other.into(),
@@ -124,7 +124,7 @@ async fn take(backup: &BackupArgs) -> Result<(), CliError> {
     tokio::select! {
         received = source.read(|chunk| written.write(chunk)) => received?,
         () = stop.next() => {
-            return Err(CliError::Failed("stopped before the backup was whole".to_owned()));
+            return Err(CliError::Failed("stopped before the backup was complete".to_owned()));
         }
     }
     let summary = written.finish()?;
@@ -191,7 +191,7 @@ impl BackupSource<'_> {
             && !state.unreachable.is_empty()
         {
             let peers = state.unreachable.join(", ");
-            output::note(format_args!("{node} does not reach {peers}: the backup may lack their writes"));
+            output::note(format_args!("{node} can't reach {peers}: the backup may lack their writes"));
         }
     }
 }

@@ -24,13 +24,13 @@ pub struct RestoreArgs {
     /// or 10m for ten minutes ago
     #[arg(long, value_name = "TIME", value_parser = times::moment)]
     until: Option<WallMs>,
-    /// The data directory to make; it must be empty or missing
+    /// The data directory to create; it must be empty or missing
     #[arg(long, value_name = "DIR", env = "CAUSEWAY_DATA_DIR", hide_env_values = true)]
     data_dir: Option<PathBuf>,
     /// The id of the node that will use the directory; any id, not only that of the node in the backup
     #[arg(long, value_name = "ID", env = "CAUSEWAY_NODE_ID", hide_env_values = true)]
     node_id: Option<u32>,
-    /// Begins a new cluster with this name, if the backup has another. Without it, a backup of another cluster than CAUSEWAY_CLUSTER is refused
+    /// Begins a new cluster with this name, if the backup has another. Without it, a backup of another cluster than CAUSEWAY_CLUSTER is rejected
     #[arg(long, value_name = "NAME")]
     cluster: Option<String>,
     /// Prints JSON
@@ -92,7 +92,7 @@ fn restore_point(
     let archive = Archive::open(file)?;
     let chain = archive.chain_to(point.unwrap_or(RestorePoint::Until(WallMs::NEVER)))?;
     for fault in &chain.bypassed {
-        output::note(format_args!("this restore does without a file: {fault}"));
+        output::note(format_args!("this restore skips a file: {fault}"));
     }
     let restored = archive.restore(&chain, target, clock::now())?;
     for doubt in &chain.cut.doubts {

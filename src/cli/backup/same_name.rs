@@ -24,7 +24,7 @@ pub(crate) async fn check_same_cluster(client: &NodeClient, archive: &Path) -> R
             return Ok(());
         }
     }
-    let why = "shares no write with the archive, so it is empty or of another cluster: restore it, or choose another directory";
+    let why = "shares no write with the archive, so it is empty or belongs to another cluster: restore it, or choose another directory";
     if first_ops.is_empty() { Ok(()) } else { Err(CliError::Usage(format!("{} {why}", client.nodes[0]))) }
 }
 

@@ -47,10 +47,10 @@ fn local_zone() -> Result<TimeZone, String> {
     TimeZone::try_system().or_else(|_| match std::env::var("TZ") {
         // The container image has no time zone database, so these names for UTC need a special case.
         Ok(zone) if ["GMT", "Etc/UTC"].contains(&zone.trim_start_matches(':')) => Ok(TimeZone::UTC),
-        Ok(zone) => Err(format!("this machine lacks the zone TZ={}: {REMEDY}", output::escaped(&zone))),
+        Ok(zone) => Err(format!("this machine lacks the time zone TZ={}: {REMEDY}", output::escaped(&zone))),
         Err(_) => {
             output::note(format_args!(
-                "this machine has no zone, so the time is read as UTC. If that is wrong, {REMEDY}"
+                "this machine has no time zone, so the time is read as UTC. If that is wrong, {REMEDY}"
             ));
             Ok(TimeZone::UTC)
         }
@@ -79,7 +79,7 @@ fn moment_at(text: &str, now: Timestamp, local_zone: fn() -> Result<TimeZone, St
     };
     let moment = zone.to_ambiguous_timestamp(date.to_datetime(fields.to_time().map_err(|_| EXPECTED)?));
     if let AmbiguousOffset::Gap { .. } = moment.offset() {
-        return Err("the local clocks skip that time".to_owned());
+        return Err("that time does not exist in the local time zone".to_owned());
     }
     moment.earlier().map(wall_ms).map_err(|_| EXPECTED.to_owned())
 }
@@ -98,7 +98,7 @@ mod tests {
     #[test]
     fn repeated_local_time_is_the_earlier_and_skipped_one_is_refused() {
         assert_eq!(read("2026-10-25 02:30").unwrap(), "2026-10-25T00:30:00.000Z");
-        assert_eq!(read("2026-03-29 02:30").unwrap_err(), "the local clocks skip that time");
+        assert_eq!(read("2026-03-29 02:30").unwrap_err(), "that time does not exist in the local time zone");
     }
 
     #[test]

@@ -295,7 +295,7 @@ fn environment(
             Some(text) => {
                 let trimmed = without_wrapping(name, text);
                 if trimmed != text {
-                    warnings.push(format!("{name} is {text:?}: taken as '{trimmed}'"));
+                    warnings.push(format!("{name} is {text:?}: using '{trimmed}'"));
                 }
                 texts.insert(name.to_owned(), trimmed.to_owned());
             }

@@ -42,8 +42,9 @@ impl Memory {
         let bytes = configured.unwrap_or(by_default).clamp(MIN_BYTES, MAX_BYTES);
         if least < bytes {
             values.warnings.push(format!(
-                "this process may use {least} bytes of memory, but the node plans with {bytes} (CAUSEWAY_MEMORY_BYTES): \
-                 under load, the kernel may kill it. With Compose, CAUSEWAY_MEMORY sets the container's limit"
+                "this process may use {least} bytes of memory, but the node is configured for {bytes} \
+                 (CAUSEWAY_MEMORY_BYTES): under load, the kernel may kill it. With Compose, CAUSEWAY_MEMORY sets the \
+                 container's limit"
             ));
         }
         Self(bytes)

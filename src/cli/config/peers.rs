@@ -60,7 +60,7 @@ fn tls_mismatch(own: &Uri, (_, material): &TlsSettings) -> Option<String> {
     let is_https = own.scheme_str() == Some("https");
     let why = match (&material.identity, is_https) {
         (None, false) => return None,
-        (None, true) => "it has no certificate: set CAUSEWAY_TLS_CERT_FILE, unless a proxy ends TLS".to_owned(),
+        (None, true) => "it has no certificate: set CAUSEWAY_TLS_CERT_FILE, unless a proxy terminates TLS".to_owned(),
         (Some(_), false) => {
             "with CAUSEWAY_TLS_CERT_FILE it speaks only TLS: write https:// in CAUSEWAY_PEERS on all nodes".to_owned()
         }

@@ -14,13 +14,13 @@ use causeway_net::security::tls::TlsMaterial;
 use super::layers::MergedValues;
 use super::{PeerListen, parse};
 
-const EXPECTED_PROTECTION: &str = "a loopback address, such as 127.0.0.1:8000, because anybody who can connect to an \
+const EXPECTED_PROTECTION: &str = "a loopback address, such as 127.0.0.1:8000, because anyone who can connect to an \
      unprotected node has full access. To use other addresses, set CAUSEWAY_SECRET_FILE for the peers, and \
      CAUSEWAY_TOKENS_FILE for the clients. If peers have a separate port, CAUSEWAY_TLS_CERT_FILE with CAUSEWAY_TLS_CA_FILE \
      can replace the secret. CAUSEWAY_INSECURE=1 turns this check off";
 
 const EXPECTED_TOKENS: &str = "a loopback address, because this node has no tokens, and a secret does not protect a client port: \
-     anybody who can connect could read and write all keys. Set CAUSEWAY_TOKENS_FILE (see 'causeway token --help'). If the network \
+     anyone who can connect could read and write all keys. Set CAUSEWAY_TOKENS_FILE (see 'causeway token --help'). If the network \
      admits only your clients, set CAUSEWAY_ALLOW_ANONYMOUS=1";
 
 /// The files with secrets and tokens, and their content.
@@ -101,7 +101,7 @@ pub(super) fn take_tls(values: &mut MergedValues) -> Option<TlsSettings> {
 fn tls_setting(role: Role) -> (&'static str, &'static str) {
     match role {
         Role::Key => ("tls_key_file", "a file with the key of this node's certificate in PEM"),
-        Role::Authorities => ("tls_ca_file", "a file with certificates of authorities in PEM"),
+        Role::Authorities => ("tls_ca_file", "a file with CA certificates in PEM"),
         _ => ("tls_cert_file", "a file with this node's certificate in PEM, followed by its intermediates"),
     }
 }
@@ -111,7 +111,7 @@ fn tls_setting(role: Role) -> (&'static str, &'static str) {
 fn file_fault(path: &Path, error: &SecretsError) -> String {
     match error {
         SecretsError::Io(cause) if cause.kind() == ErrorKind::NotFound && path.is_relative() => {
-            format!("{error}. The path is relative: start the node in the directory where it begins")
+            format!("{error}. The path is relative: start the node in the directory that it is relative to")
         }
         _ => error.to_string(),
     }
@@ -138,7 +138,7 @@ impl Protection {
             for (key, address) in [("listen", listen), ("redis_listen", redis)] {
                 match address.filter(|address| !is_local(*address)) {
                     Some(address) if self.insecure => values.warnings.push(format!(
-                        "CAUSEWAY_INSECURE=1, and this node listens on {address}: anybody who can connect can read and write all keys"
+                        "CAUSEWAY_INSECURE=1, and this node listens on {address}: anyone who can connect can read and write all keys"
                     )),
                     Some(_) => _ = values.invalid::<()>(key, EXPECTED_TOKENS),
                     None => {}
@@ -156,7 +156,7 @@ impl Protection {
         {
             let Some(address) = address else { continue };
             if self.insecure {
-                let warning = "anybody who can connect can read and write all keys, and can act as a peer";
+                let warning = "anyone who can connect can read and write all keys, and can act as a peer";
                 values.warnings.push(format!("CAUSEWAY_INSECURE=1, and this node listens on {address}: {warning}"));
             } else {
                 values.invalid::<()>(key, EXPECTED_PROTECTION);

@@ -20,8 +20,8 @@ const CACHES_KEY: &str = "redis_cache";
 const SESSIONS_KEY: &str = "redis_sessions";
 const MAJORITY_KEY: &str = "redis_ordered_majority";
 const NAMES_KEY: &str = "sentinel_names";
-const EXPECTED_DATABASES: &str = "numbers of databases from 0 to 15, such as 0,2; or only the word all or none";
-const EXPECTED_NAMES: &str = "NAME=primary, NAME=nearest or NAME=local, with commas between, such as mymaster=primary. A name has up \
+const EXPECTED_DATABASES: &str = "database numbers from 0 to 15, such as 0,2; or only the word all or none";
+const EXPECTED_NAMES: &str = "NAME=primary, NAME=nearest or NAME=local, separated by commas, such as mymaster=primary. A name has up \
                               to 64 letters, digits, '.', '_' or '-', and occurs once";
 
 pub(super) fn take_addresses(values: &mut MergedValues) -> (Option<SocketAddr>, Option<(String, u16)>) {
@@ -50,7 +50,7 @@ pub(super) fn take_sentinel_addresses(
         return None;
     };
     let Some((host, _)) = redis else {
-        return values.invalid("sentinel_listen", "CAUSEWAY_REDIS_LISTEN and CAUSEWAY_REDIS_ADVERTISE beside it");
+        return values.invalid("sentinel_listen", "CAUSEWAY_REDIS_LISTEN and CAUSEWAY_REDIS_ADVERTISE to be set, too");
     };
     Some((listen, advertise.unwrap_or_else(|| (host.clone(), listen.port()))))
 }
@@ -79,7 +79,7 @@ pub(super) fn take_ordered(
         }
     };
     if needs_majority && (is_default || databases == 0) {
-        return values.invalid(MAJORITY_KEY, "0, or CAUSEWAY_REDIS_ORDERED beside it");
+        return values.invalid(MAJORITY_KEY, "0, or CAUSEWAY_REDIS_ORDERED to be set, too");
     }
     if needs_majority && peers.is_some_and(|peers| peers.len() < 2) {
         return values.invalid(MAJORITY_KEY, "0 in a cluster of fewer than three nodes");

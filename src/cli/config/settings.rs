@@ -20,9 +20,9 @@ impl Setting {
 
 pub(crate) const SETTINGS: &[Setting] = &[
     setting("node_id", None, "Id of this node, a whole number"),
-    setting("cluster", Some("causeway"), "Name of the cluster; nodes with another name are refused"),
+    setting("cluster", Some("causeway"), "Name of the cluster; nodes with another name are rejected"),
     setting("peers", None, "All nodes, including this one: 0=http://node0.replication:7000,1=http://... (or https://)"),
-    setting("removed", None, "Comma-separated ids of permanently removed nodes; their writes are refused"),
+    setting("removed", None, "Comma-separated ids of permanently removed nodes; their writes are rejected"),
     setting("listen", Some("127.0.0.1:8000"), "Address and port for clients"),
     setting("redis_listen", None, "Address and port for clients of the Redis protocol [default: none]"),
     setting(
@@ -50,7 +50,7 @@ pub(crate) const SETTINGS: &[Setting] = &[
         None,
         "Databases whose writes run at the primary: all, none, or such as 0,2 [default: all]",
     ),
-    setting("redis_ordered_majority", Some("0"), "1: refuse these writes unless a majority follows the primary"),
+    setting("redis_ordered_majority", Some("0"), "1: these writes require a quorum, and are rejected without one"),
     setting(
         "redis_shards",
         None,
@@ -79,18 +79,18 @@ pub(crate) const SETTINGS: &[Setting] = &[
     setting(
         "flush_needs_admin",
         Some("0"),
-        "1: only a token with the scope admin may empty a database that is no cache",
+        "1: only a token with the scope admin may flush a database that is not a cache",
     ),
     setting("tls_cert_file", None, "PEM file with this node's certificate chain; all its ports use TLS"),
     setting("tls_key_file", None, "PEM file with the certificate's key, without a password"),
-    setting("tls_ca_file", None, "PEM file with the certificate authorities that this node trusts for peers"),
+    setting("tls_ca_file", None, "PEM file with the CA certificates that this node trusts for peers"),
     setting(
         "hosts",
         None,
         "More host names of this node, separated by commas; .edge allows all names that end in it, * any name",
     ),
     setting("insecure", Some("0"), "1: accept connections from other machines even without a secret"),
-    setting("allow_anonymous", Some("0"), "1: admit clients from other machines without a token"),
+    setting("allow_anonymous", Some("0"), "1: accept clients from other machines without a token"),
     setting("data_dir", None, "Directory for the data [default: ./causeway-data/ID]"),
     setting(
         "stop_on_change",
@@ -99,17 +99,17 @@ pub(crate) const SETTINGS: &[Setting] = &[
     ),
     setting("log", Some("info,lsm_tree=warn"), "Filter for log lines, such as causeway=debug,warn"),
     setting("log_format", None, "short, pretty or json [default: pretty on a terminal]"),
-    setting("incident_ms", Some("900000"), "How long an incident, such as a double pop, remains a finding"),
+    setting("incident_ms", Some("900000"), "How long an incident, such as a duplicate delivery, remains a finding"),
     setting(
         "backup_max_age_ms",
         None,
         "A continuous backup that is older than this, or unknown, is a finding [default: none]",
     ),
-    setting("console_url", None, "URL at which people reach this node's console, for the log"),
+    setting("console_url", None, "URL at which users reach this node's console, for the log"),
     setting(
         "traces_url",
         None,
-        "URL for links to traces in the console and in answers, with {trace_id} as a placeholder",
+        "URL for links to traces in the console and in responses, with {trace_id} as a placeholder",
     ),
     setting(
         "trace_keys",
@@ -119,19 +119,19 @@ pub(crate) const SETTINGS: &[Setting] = &[
     setting(
         "memory_bytes",
         None,
-        "Memory that the node may use; the defaults of its caches and budgets follow [default: the container's limit, or 1Gi; at most what its parent groups and the host have]",
+        "Memory that the node may use; the defaults of its caches and budgets scale with it [default: the container's limit, or 1Gi; at most what its parent groups and the host have]",
     ),
-    setting("max_key_bytes", Some("8192"), "Longest key"),
-    setting("max_value_bytes", Some("8388608"), "Longest value"),
+    setting("max_key_bytes", Some("8192"), "Maximum size of a key"),
+    setting("max_value_bytes", Some("8388608"), "Maximum size of a value"),
     setting(
         "max_request_bytes",
         Some("16777216"),
-        "Longest request body, Redis command or transaction, at most 134217728",
+        "Maximum size of a request body, Redis command or transaction, at most 134217728",
     ),
     setting(
         "max_result_bytes",
         None,
-        "Largest write or reply of a Redis command, transaction or script; by default 83886080, or five times a longest request that was raised",
+        "Maximum size of the write or reply of a Redis command, transaction or script; by default 83886080, or five times a raised request limit",
     ),
     setting(
         "resolve",
@@ -155,7 +155,7 @@ pub(crate) const SETTINGS: &[Setting] = &[
     setting(
         "log_max_bytes",
         Some("1073741824"),
-        "Approximate size limit of the log of writes; a node that lacks older writes gets the whole state",
+        "Approximate size limit of the log of writes; a node that lacks older writes gets a state transfer",
     ),
     setting(
         "cache_bytes",
@@ -171,24 +171,32 @@ pub(crate) const SETTINGS: &[Setting] = &[
     // The remaining settings are for tuning. Few deployments need them.
     setting("max_entries", Some("250000"), "Maximum number of entries in a write"),
     setting("max_siblings", Some("64"), "Maximum siblings of a key after a write with a context"),
-    setting("max_waiting", Some("4096"), "Most requests that may wait for the disk"),
-    setting("max_waiting_bytes", Some("67108864"), "Most bytes of keys and values that may wait for the disk"),
+    setting("max_waiting", Some("4096"), "Maximum number of requests that may wait for the disk"),
+    setting("max_waiting_bytes", Some("67108864"), "Maximum bytes of keys and values that may wait for the disk"),
     setting("max_waiting_ms", Some("250"), "While all writes wait longer than this for the disk, only 64 may wait"),
     setting("max_bodies_bytes", Some("100663296"), "Memory limit for all HTTP bodies and Redis commands in progress"),
     setting(
         "max_answers_bytes",
         Some("67108864"),
-        "Memory limit for large answers that HTTP and Redis clients have not read yet",
+        "Memory limit for large responses that HTTP and Redis clients have not read yet",
     ),
     setting(
         "max_pubsub_bytes",
         Some("33554432"),
-        "Memory limit for subscriptions and for messages that subscribers have not read",
+        "Memory limit for subscriptions and for pub/sub messages that subscribers have not read",
     ),
-    setting("state_max_bytes_per_second", Some("67108864"), "Speed limit of each state transfer; 0: none"),
+    setting("state_max_bytes_per_second", Some("67108864"), "Bandwidth limit of each state transfer; 0: none"),
     setting("peer_compression", Some("1"), "0: this node never compresses what it sends to its peers"),
-    setting("max_message_age_ms", Some("60000"), "A message of another node is dropped if it arrives later than this"),
-    setting("expiry_wait_ms", Some("600000"), "On a low disk, how long expired values wait for an absent member"),
+    setting(
+        "max_message_age_ms",
+        Some("60000"),
+        "A pub/sub message from another node is dropped if it arrives later than this",
+    ),
+    setting(
+        "expiry_wait_ms",
+        Some("600000"),
+        "When disk space is low, how long the removal of expired values waits for an unreachable member",
+    ),
     setting("forward_after_ms", Some("500"), "Delay before forwarding a third node's writes that a peer lacks"),
     setting(
         "digest_interval_ms",

@@ -6,7 +6,7 @@ use super::layers::MergedValues;
 use super::parse;
 
 pub(crate) const SHARDS_KEY: &str = "redis_shards";
-const EXPECTED: &str = "CLUSTER=HOST:PORT/FIRST-LAST for each shard, with commas between, such as \
+const EXPECTED: &str = "CLUSTER=HOST:PORT/FIRST-LAST for each shard, separated by commas, such as \
                         one=localhost:7001/0-8191,two=localhost:7002/8192-16383";
 
 /// Parses one shard of the shard map, such as `one=localhost:7001/0-8191`.

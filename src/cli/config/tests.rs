@@ -344,7 +344,7 @@ fn blanks_and_quotes_around_a_variable_do_not_count() {
     let config =
         load(&node0(&[("CAUSEWAY_CLUSTER", "\"prod\"\r"), ("CAUSEWAY_DATA_DIR", " '/var/lib/causeway' ")])).unwrap();
     assert_eq!((&*config.cluster, &*config.data_dir), ("prod", "/var/lib/causeway".as_ref()));
-    assert_eq!(config.warnings[0], "CAUSEWAY_CLUSTER is \"\\\"prod\\\"\\r\": taken as 'prod'");
+    assert_eq!(config.warnings[0], "CAUSEWAY_CLUSTER is \"\\\"prod\\\"\\r\": using 'prod'");
     assert_eq!(config.warnings.len(), 2);
 }
 

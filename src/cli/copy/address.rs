@@ -48,7 +48,7 @@ impl ServerAddress {
         address.argument = argument;
         address.ca_file = ca_file.map(Path::to_owned).or(address.ca_file);
         if address.ca_file.is_some() && !address.is_tls {
-            return Err(CliError::Usage(format!("{address} has a file of authorities, but no TLS: use rediss://")));
+            return Err(CliError::Usage(format!("{address} has a CA file, but no TLS: use rediss://")));
         }
         Ok(address)
     }

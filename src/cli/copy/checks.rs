@@ -41,7 +41,7 @@ impl Transfer {
         {
             if waited > PEER_WAIT {
                 return Ok(
-                    staleness(&info).or(Some("it lacks the latest writes of one of its peers, or does not reach one"))
+                    staleness(&info).or(Some("it lacks the latest writes of one of its peers, or can't reach one"))
                 );
             }
             self.pause().await?;
@@ -59,7 +59,7 @@ impl Transfer {
         let offset = info.offset();
         while info.is_replica() && info.has("master_link_status", "up") && info.offset() <= offset {
             if began.elapsed() > MASTER_WAIT {
-                return Ok(Some("it is a replica that hears nothing from its master; copy from the master"));
+                return Ok(Some("it is a replica that receives nothing from its master; copy from the master"));
             }
             self.pause().await?;
             info = ServerInfo::of(&mut self.source).await?;
@@ -88,7 +88,7 @@ impl Transfer {
             && (info.process().is_none() || Continuity::of(before, &info) == Continuity::Whole);
         if !is_intact {
             return Err(CliError::Failed(
-                "TO has had a restart or a failover, and may have lost keys of the copy".to_owned(),
+                "TO has restarted or failed over, and may have lost keys of the copy".to_owned(),
             ));
         }
         // If the source lacks `PEXPIRETIME`, the copy computes each expiry from the key's TTL and this machine's clock. So in that

@@ -199,7 +199,7 @@ impl RedisClient {
         match exchanged {
             Ok(Ok(((), (replies, state)))) => watch.map_or(Ok(()), |watch| watch.advance(state)).map(|()| replies),
             Ok(Err(error)) => Err(failed(name, format_args!("{error}{hint}"))),
-            Err(_) => Err(failed(name, format_args!("no answer within {PIPELINE_TIMEOUT:?}"))),
+            Err(_) => Err(failed(name, format_args!("no response within {PIPELINE_TIMEOUT:?}"))),
         }
     }
 }

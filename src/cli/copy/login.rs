@@ -53,7 +53,7 @@ pub(super) async fn connect(address: &ServerAddress, tls: &SharedTls) -> Result<
         authenticate(&mut client, address).await?;
         Ok(client)
     };
-    let silent = |_| Err(failed(address, format_args!("no answer within {CONNECT_TIMEOUT:?}")));
+    let silent = |_| Err(failed(address, format_args!("no response within {CONNECT_TIMEOUT:?}")));
     timeout(CONNECT_TIMEOUT, connected).await.unwrap_or_else(silent)
 }
 
@@ -123,6 +123,6 @@ async fn authenticate(client: &mut RedisClient, address: &ServerAddress) -> Resu
         return Err(failed(address, format_args!("{why} {setting}, or {remedy}")));
     };
     let reply = client.probe(&[b"AUTH", token.trim().as_bytes()]).await?;
-    let refused = |_| failed(address, format_args!("it refuses CAUSEWAY_TOKEN or CAUSEWAY_TOKEN_FILE: {remedy}"));
+    let refused = |_| failed(address, format_args!("it rejects CAUSEWAY_TOKEN or CAUSEWAY_TOKEN_FILE: {remedy}"));
     reply.map(drop).map_err(refused)
 }

@@ -51,7 +51,7 @@ use super::output::counted;
 pub struct CopyArgs {
     /// The source: `redis://[[USER]:PASSWORD@]HOST[:PORT][/DATABASE]`, or rediss:// for TLS; without a database, all
     from: String,
-    /// The target, in the same form; without a database, each key keeps its own
+    /// The target, in the same form; without a database, each key keeps its database
     to: String,
     /// Copies only the keys that begin with this text
     #[arg(long, value_name = "TEXT", conflicts_with = "pattern")]
@@ -87,14 +87,14 @@ pub struct CopyArgs {
     /// A file with the password or the token for the target [default: the same variables]
     #[arg(long, value_name = "FILE")]
     to_password_file: Option<PathBuf>,
-    /// A PEM file with authorities that may certify either side, in addition to those of the system
+    /// A PEM file with CA certificates to trust for both sides, in addition to those of the system
     #[arg(long, env = "CAUSEWAY_TLS_CA_FILE", hide_env_values = true, value_name = "FILE")]
     // A `String`, because clap rejects an empty `PathBuf`, and an empty variable must count as not set.
     ca_file: Option<String>,
-    /// A PEM file with the only authorities that may certify the source
+    /// A PEM file with the only CA certificates to trust for the source
     #[arg(long, value_name = "FILE")]
     from_ca_file: Option<PathBuf>,
-    /// A PEM file with the only authorities that may certify the target
+    /// A PEM file with the only CA certificates to trust for the target
     #[arg(long, value_name = "FILE")]
     to_ca_file: Option<PathBuf>,
     /// A PEM file with a certificate, for a server that asks its clients for one

@@ -47,7 +47,7 @@ async fn masters(
 ) -> Result<Vec<(ServerAddress, SlotSet)>, CliError> {
     let mut members = match map {
         SlotMap::None => return Ok(vec![(named.clone(), SlotSet::all())]),
-        SlotMap::Hidden => return Err(CliError::Failed(format!("{} refuses CLUSTER NODES: allow it", named.argument))),
+        SlotMap::Hidden => return Err(CliError::Failed(format!("{} rejects CLUSTER NODES: allow it", named.argument))),
         SlotMap::Members(members) => members,
     };
     members.retain(|member| !member.slots.is_empty());

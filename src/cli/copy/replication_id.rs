@@ -30,7 +30,7 @@ use super::source::listed;
 use crate::failure::CliError;
 use crate::output;
 
-const REMEDY: &str = "If the data of FROM is whole, copy again; --follow then needs --take-over";
+const REMEDY: &str = "If the data of FROM is complete, copy again; --follow then needs --take-over";
 
 /// How the data of a server relates to the data that an earlier `INFO` has described.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -46,7 +46,7 @@ pub(super) enum Continuity {
 impl Continuity {
     pub(super) fn of(before: &ServerInfo, now: &ServerInfo) -> Self {
         if now.process().is_none() {
-            Self::Pending("it does not answer INFO")
+            Self::Pending("it does not respond to INFO")
         } else if before.is_node() != now.is_node() {
             Self::Broken
         } else if now.is_node() {
@@ -62,7 +62,7 @@ impl Continuity {
         {
             Self::Whole
         } else if now.get("causeway_peers").is_some_and(|peers| peers.contains('?')) {
-            Self::Pending("it has other data than before, and has yet to hear from a peer")
+            Self::Pending("its data has been replaced, and it has not heard from a peer yet")
         } else {
             Self::Broken
         }
@@ -75,7 +75,7 @@ impl Continuity {
         let may_be_emptied =
             |info: &ServerInfo| info.has("master_link_status", "down") && info.has("repl_backlog_active", "0");
         if may_be_emptied(now) && !may_be_emptied(before) {
-            return Self::Pending("it is a replica that has yet to load the data of its master");
+            return Self::Pending("it is a replica that has not loaded the data of its master yet");
         }
         let is_whole = if now.replication_id().is_none() {
             is_same_process
@@ -189,7 +189,7 @@ impl ReplicationIdWatch {
         let mut state = self.0.borrow_mut();
         state.require_whole(&now)?;
         if state.info.process() != now.process() {
-            return Err(CliError::Failed("another server answers at the address of FROM".to_owned()));
+            return Err(CliError::Failed("another server responds at the address of FROM".to_owned()));
         }
         state.accept(now);
         Ok(())

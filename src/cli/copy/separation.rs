@@ -121,7 +121,7 @@ pub(super) async fn check(
     let same = |why| Err(CliError::Usage(format!("FROM and TO hold the same data: {why}")));
     let (needed, replicas, wait_ms) = match relation {
         ServerRelation::OneCluster => {
-            return same("they belong to one cluster, whose nodes pass their keys on by themselves");
+            return same("they belong to one cluster, whose nodes already replicate their keys");
         }
         ServerRelation::ReplicaOfTarget => return same("FROM is a replica of TO, or of its master"),
         ServerRelation::Undecided { peers } => (peers, peers, 2_000),

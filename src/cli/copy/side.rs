@@ -96,7 +96,7 @@ impl CopySide {
     /// Selects a database, and fails if the server rejects it.
     pub(super) async fn require_database(&mut self, index: u64) -> Result<(), CliError> {
         let selected = self.select(index).await?;
-        selected.map_err(|why| CliError::Failed(format!("{} refuses database {index}: {why}", self.name())))
+        selected.map_err(|why| CliError::Failed(format!("{} rejects database {index}: {why}", self.name())))
     }
 }
 

@@ -149,7 +149,7 @@ impl SlotMap {
         let members = members.filter(|members| members.iter().any(|member| member.is_myself));
         let members = members.ok_or_else(|| CliError::Failed(format!("can't read the CLUSTER NODES of {name}")))?;
         if members.iter().any(|member| member.is_moving) {
-            return Err(CliError::Negative(format!("{name} is moving slots: copy again when that has ended")));
+            return Err(CliError::Negative(format!("{name} is migrating slots: copy again when that has ended")));
         }
         Ok(Self::Members(members))
     }

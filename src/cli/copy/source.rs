@@ -122,7 +122,7 @@ pub(super) async fn warn_of_differences(
 ) -> Result<(), CliError> {
     if let Some(policy) = eviction_policy(source_info) {
         output::note(format_args!(
-            "FROM evicts keys ({policy}), but a node does that only in cache databases: name those of your caches in \
+            "FROM evicts keys ({policy}), but a node does that only in cache databases: list your cache databases in \
              CAUSEWAY_REDIS_CACHE, or keys without an expiry fill its disk"
         ));
     }
@@ -130,7 +130,10 @@ pub(super) async fn warn_of_differences(
     let Some((counts, known)) = counts.ok().zip(node.probe(&[b"COMMAND", b"LIST"]).await?.ok()) else { return Ok(()) };
     let missing = Vec::from_iter(missing_commands(&ServerInfo::new(&counts.concat()), &known));
     if !missing.is_empty() {
-        output::note(format_args!("the clients of FROM have sent commands that a node lacks: {}", missing.join(", ")));
+        output::note(format_args!(
+            "the clients of FROM have sent commands that Causeway does not support: {}",
+            missing.join(", ")
+        ));
     }
     Ok(())
 }

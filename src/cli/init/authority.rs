@@ -39,7 +39,7 @@ impl ClusterAuthority {
 
     pub(super) fn read(key_file: &Path) -> Result<Self, CliError> {
         let unusable = |why: String| {
-            CliError::Usage(format!("{}: {why}; put back the key that 'causeway init' wrote", key_file.display()))
+            CliError::Usage(format!("{}: {why}; restore the key that 'causeway init' wrote", key_file.display()))
         };
         let pem = std::fs::read(key_file).map_err(|error| unusable(error.to_string()))?;
         let key = KeyPair::from_pem(&clean_pem(&pem)).map_err(|_| unusable("not a private key".to_owned()))?;
@@ -63,8 +63,8 @@ impl ClusterAuthority {
         let trusted = TrustedAuthorities::parse(clean_pem(ca.as_bytes()).as_bytes());
         if !trusted.is_ok_and(|trusted| trusted.have_issued(certificate.der())) {
             return Err(CliError::Usage(format!(
-                "{CA_KEY} does not belong to the {CA} in the hosts' folders: put back the files that 'causeway init' \
-                 wrote, or get the certificate from your own authority"
+                "{CA_KEY} does not belong to the {CA} in the hosts' directories: restore the files that 'causeway \
+                 init' wrote, or get the certificate from your own CA"
             )));
         }
         Ok(IssuedCertificate { certificate: certificate.pem(), key: key.serialize_pem() })
@@ -93,5 +93,5 @@ fn base_params(common_name: String, days: u32) -> CertificateParams {
 }
 
 fn failed(error: rcgen::Error) -> CliError {
-    CliError::Failed(format!("can't make a certificate: {error}"))
+    CliError::Failed(format!("can't create a certificate: {error}"))
 }

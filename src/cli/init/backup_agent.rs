@@ -20,11 +20,12 @@ const TOKEN: &str = "backup.token";
 /// The files that the service reads.
 pub(super) const FILES: [&str; 3] = [VARIABLES, TOKEN, CA];
 
-pub(super) const HOW_TO_START: &str = "For a continuous backup, copy the folder causeway-backup into /etc of any machine, and start it with one of:\n  \
+pub(super) const HOW_TO_START: &str = "For a continuous backup, copy the directory causeway-backup into /etc of any machine, \
+     and start it with one of:\n  \
      systemctl enable --now /etc/causeway-backup/causeway-backup.service\n  docker compose up -d\n\
-     Once it runs, add this line to causeway.toml in each host's folder, so that a dead follower is a finding:\n  \
+     Once it runs, add this line to causeway.toml in each host's directory, so that a stopped backup agent is reported as a finding:\n  \
      backup_max_age_ms = 300000\n\
-     On one host after the other, copy its folder again, and run 'systemctl reload causeway' or 'docker compose up -d'.";
+     On one host at a time, copy its directory again, and run 'systemctl reload causeway' or 'docker compose up -d'.";
 
 /// Returns the path of a file in the backup agent's folder, relative to the cluster's directory.
 pub(super) fn file(name: &str) -> PathBuf {
@@ -41,7 +42,7 @@ pub(super) fn new_token() -> Result<NewToken, CliError> {
 pub(super) fn create(plan: &mut FilePlan, ca: &str, members: &[HostFolder], token: &NewToken) -> Result<(), CliError> {
     if members.iter().any(|member| member.name == Path::new(FOLDER)) {
         return Err(CliError::Usage(format!(
-            "{FOLDER} names the backup's folder: use the host's full name or its address"
+            "{FOLDER} names the backup's directory: use the host's full name or its address"
         )));
     }
     let paths =
@@ -66,6 +67,6 @@ pub(super) fn add(dir: &Path) -> Result<(), CliError> {
     }
     plan.write()?;
     output::line(format!(
-        "Copy each host's folder to it, and run 'systemctl reload causeway' or 'docker compose up -d' there.\n{HOW_TO_START}"
+        "Copy each host's directory to it, and run 'systemctl reload causeway' or 'docker compose up -d' there.\n{HOW_TO_START}"
     ))
 }

@@ -163,7 +163,7 @@ impl MemberSettings {
         let lacks_folder = |(id, _): &(u32, SiteHost)| folders.iter().all(|folder| folder.settings.node_id != *id);
         let Some((_, host)) = self.members().find(lacks_folder) else { return Ok(()) };
         Err(CliError::Usage(format!(
-            "{host} is a member, but {} is missing: copy it back from that host, or take the host out with --remove",
+            "{host} is a member, but {} is missing: copy it back from that host, or remove the host with --remove",
             dir.join(host.folder_name()).join(CONFIG).display()
         )))
     }
@@ -180,7 +180,7 @@ impl MemberSettings {
     pub(super) fn without(&self, host: &SiteHost) -> Result<(Self, u32), CliError> {
         let Some((id, _)) = self.members().find(|(_, member)| member == host) else {
             let members = Vec::from_iter(self.members().map(|(_, member)| member.to_string())).join(", ");
-            return Err(CliError::Usage(format!("{host} is no member: name one of {members}")));
+            return Err(CliError::Usage(format!("{host} is not a member: name one of {members}")));
         };
         let mut rest = self.clone();
         rest.peers.retain(|entry| !is_entry_of(entry, id));
@@ -239,7 +239,7 @@ impl HostFolder {
     pub(super) fn read_all(dir: &Path) -> Result<Vec<Self>, CliError> {
         let no_cluster = || {
             let remedy = "--dir must name the directory that 'causeway init HOST...' wrote";
-            CliError::Usage(format!("{} has no folder of a host: {remedy}", dir.display()))
+            CliError::Usage(format!("{} has no host directory: {remedy}", dir.display()))
         };
         if !dir.exists() {
             return Err(no_cluster());
@@ -263,7 +263,7 @@ impl HostFolder {
             MemberSettings::parse(&config).map_err(|error| invalid(&text::toml_fault(&config, &error.to_string())))?;
         let own = settings.members().find(|(id, _)| *id == settings.node_id);
         let (_, host) =
-            own.ok_or_else(|| invalid("peers lacks this node_id: add it, or delete the folder of a removed node"))?;
+            own.ok_or_else(|| invalid("peers lacks this node_id: add it, or delete the directory of a removed node"))?;
         Ok(Self { name, host, settings })
     }
 
@@ -322,7 +322,7 @@ impl HostFolder {
             return Ok(());
         };
         Err(CliError::Usage(format!(
-            "{} and {} differ in {difference}: make them equal, or delete the folder of a removed node",
+            "{} and {} differ in {difference}: make them equal, or delete the directory of a removed node",
             other.file(CONFIG).display(),
             self.file(CONFIG).display()
         )))

@@ -18,12 +18,12 @@ pub(super) fn change(init: &InitArgs, leaving: &[SiteHost], joining: &[SiteHost]
     let dir = &init.dir;
     if let Some(host) = leaving.iter().find(|host| joining.contains(host)) {
         return Err(CliError::Usage(format!(
-            "{host} keeps its name, so nothing changes here: copy its folder to the new machine, and start the node"
+            "{host} keeps its name, so nothing changes here: copy its directory to the new machine, and start the node"
         )));
     }
     let (old, staying): (Vec<_>, Vec<_>) =
         HostFolder::read_all(dir)?.into_iter().partition(|folder| leaving.contains(&folder.host));
-    let first = staying.first().ok_or_else(|| CliError::Usage("one host must stay, to pass the data on".to_owned()))?;
+    let first = staying.first().ok_or_else(|| CliError::Usage("one host must stay, to keep the data".to_owned()))?;
     staying.iter().try_for_each(|member| member.check_same_cluster(first))?;
     let mut settings = first.settings.clone();
     let mut leaving_ids = Vec::new();
@@ -38,7 +38,7 @@ pub(super) fn change(init: &InitArgs, leaving: &[SiteHost], joining: &[SiteHost]
     let new = settings.join(joining, |host| own_settings::like_members(host, &staying, &mut unclear))?;
     if settings.redis_ordered_majority != 0 && settings.member_count() + new.len() < MIN_MAJORITY_HOSTS {
         return Err(CliError::Usage(format!(
-            "redis_ordered_majority needs {MIN_MAJORITY_HOSTS} hosts: use --replace, or set it to 0 in each folder first"
+            "redis_ordered_majority needs {MIN_MAJORITY_HOSTS} hosts: use --replace, or set it to 0 in each directory first"
         )));
     }
     let mut plan = FilePlan::new(dir);
@@ -64,19 +64,19 @@ pub(super) fn change(init: &InitArgs, leaving: &[SiteHost], joining: &[SiteHost]
     if dir.join(&variables).exists() {
         plan.replace(&variables, client_env::changed(&read_text(&dir.join(&variables))?, leaving, &staying, &new));
         steps.push(format!(
-            "If the continuous backup runs, copy the folder {} again, and restart it.",
+            "If the continuous backup runs, copy the directory {} again, and restart it.",
             backup_agent::FOLDER
         ));
     }
     plan.write()?;
     for setting in left_out.iter().filter(|_| !new.is_empty()) {
         output::note(format_args!(
-            "the hosts have their own values for {setting}: add one to each new folder that needs it"
+            "the hosts have their own values for {setting}: add one to each new directory that needs it"
         ));
     }
     for setting in unclear {
         output::note(format_args!(
-            "the hosts have their own values for {setting}, and each new folder has the default: change it before you start that node"
+            "the hosts have their own values for {setting}, and each new directory has the default: change it before you start that node"
         ));
     }
     output::line("The hosts have not changed yet. Take these steps in this order:")?;
@@ -100,7 +100,7 @@ impl MemberChange<'_> {
         if !self.old.is_empty() {
             let drains = commands(self.old, "causeway drain --node");
             steps.push(format!(
-                "Unless a node that leaves is dead, let it pass its last writes on:{load_variables}{drains}"
+                "Unless a node that leaves is dead, drain it, so that its last writes replicate:{load_variables}{drains}"
             ));
         }
         if !self.leaving.is_empty() {
@@ -111,14 +111,14 @@ impl MemberChange<'_> {
             ));
         }
         steps.push(format!(
-            "On one host after the other, copy its folder and restart its node:\n     \
+            "On one host at a time, copy its directory and restart its node:\n     \
              systemctl restart causeway    (with Compose: docker compose up -d --force-recreate)\n   \
-             Go on to the next host only when its check has passed:{}",
+             Continue with the next host only when its check has passed:{}",
             commands(self.staying, READY_CHECK)
         ));
         if !self.new.is_empty() {
             steps.push(format!(
-                "Copy the folder of each new host to it, and start its node:\n     \
+                "Copy the directory of each new host to it, and start its node:\n     \
                  systemctl enable --now /etc/causeway/causeway.service    (with Compose: docker compose up -d)\n   \
                  It has all data when its check passes:{}",
                 commands(self.new, READY_CHECK)

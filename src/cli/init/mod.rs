@@ -51,7 +51,7 @@ pub struct InitArgs {
     /// The names or IP addresses by which nodes and clients reach the hosts, without ports
     #[arg(value_name = "HOST", required_unless_present_any = ["renew", "install", "add_backup", "shards"])]
     hosts: Vec<String>,
-    /// The directory with the folders
+    /// The directory that holds the hosts' directories
     #[arg(long, default_value = "causeway-cluster")]
     dir: PathBuf,
     /// Adds the hosts to the cluster in DIR
@@ -63,10 +63,10 @@ pub struct InitArgs {
     /// Removes the host OLD from the cluster in DIR, and adds HOST in its place
     #[arg(long, group = "action", value_name = "OLD")]
     replace: Option<String>,
-    /// Makes new certificates and keys for the hosts [default: all]
+    /// Creates new certificates and keys for the hosts [default: all]
     #[arg(long, group = "action")]
     renew: bool,
-    /// Adds the folder for a continuous backup to a cluster that lacks it
+    /// Adds the directory for a continuous backup to a cluster that lacks it
     #[arg(long, group = "action", conflicts_with = "hosts")]
     add_backup: bool,
     /// How long the hosts' certificates are valid
@@ -85,7 +85,7 @@ pub struct InitArgs {
     /// The limit for the keys and values of these databases together
     #[arg(long, value_name = "SIZE", default_value = "1GiB", value_parser = cache_size, conflicts_with = "action")]
     cache_max_bytes: u64,
-    /// The Redis databases in which a log-out holds at every site: a list such as 3
+    /// The Redis databases in which a delete, such as a logout, wins against concurrent writes: a list such as 3
     #[arg(long, value_name = "DATABASES", default_value = "none", value_parser = databases, conflicts_with = "action")]
     sessions: String,
     #[command(flatten)]
@@ -93,7 +93,7 @@ pub struct InitArgs {
     /// Writes a set of shards for clients of Redis Cluster. Repeat it for each shard, with one host for each site
     #[arg(long = "shard", value_name = "NAME=HOST,...", value_parser = NamedShard::parse, conflicts_with_all = ["action", "hosts"])]
     shards: Vec<NamedShard>,
-    /// The address at which programs reach the first shard, the same at all sites. The other shards get the next ports
+    /// The address at which applications reach the first shard, the same at all sites. The other shards get the next ports
     #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:7001", value_parser = shard_set::parse_address, conflicts_with_all = ["action", "hosts"])]
     shard_address: (SiteHost, u16),
     /// For systemd and Compose: copies a service's files from its FOLDER to DIR, where the group may read them
@@ -164,7 +164,7 @@ fn renew(init: &InitArgs, hosts: &[SiteHost]) -> Result<(), CliError> {
     let members = HostFolder::read_all(dir)?;
     let authority = ClusterAuthority::read(&dir.join(CA_KEY))?;
     if let Some(host) = hosts.iter().find(|host| members.iter().all(|member| member.host != **host)) {
-        return Err(CliError::Usage(format!("{} has no folder for {host}: --add makes one", dir.display())));
+        return Err(CliError::Usage(format!("{} has no directory for {host}: --add creates one", dir.display())));
     }
     if hosts.is_empty() {
         members[0].settings.check_folders(dir, &members)?;
@@ -176,8 +176,8 @@ fn renew(init: &InitArgs, hosts: &[SiteHost]) -> Result<(), CliError> {
     }
     plan.write()?;
     output::line(
-        "Copy each folder to its host, and run 'systemctl reload causeway' or 'docker compose up -d' there. \
-         The nodes take the files without a restart.",
+        "Copy each directory to its host, and run 'systemctl reload causeway' or 'docker compose up -d' there. The \
+         nodes reload the files without a restart.",
     )
 }
 
@@ -188,7 +188,7 @@ fn install(folder: &Path, volume: &Path) -> Result<(), CliError> {
         return Err(CliError::Usage(format!("{} has original files: --dir must name a volume", volume.display())));
     }
     let (service, names) = if folder.join(backup_agent::UNIT).exists() {
-        ("follower", &backup_agent::FILES[..])
+        ("backup agent", &backup_agent::FILES[..])
     } else {
         ("node", &NODE_FILES[..])
     };

@@ -19,9 +19,9 @@ use crate::{credentials, output};
 
 pub(super) const HOW_TO_START_NODE: &str = "as /etc/causeway, and start the node there with one of:\n  \
      systemctl enable --now /etc/causeway/causeway.service\n  docker compose up -d";
-const MAJORITY_ADVICE: &str = "\nWrites to ordered databases are linearizable while the nodes are connected. \
-     In a partition, each side keeps writing, and ids can repeat.\n\
-     To require a quorum instead, use three hosts or more, and set redis_ordered_majority = 1 in each folder.";
+const MAJORITY_ADVICE: &str = "\nWrites to ordered databases are linearizable while the nodes are connected. In a \
+     partition, each side keeps writing, and ids can repeat.\n\
+     To require a quorum instead, use three hosts or more, and set redis_ordered_majority = 1 in each directory.";
 
 /// A token for all keys.
 pub(super) struct NewToken {
@@ -74,10 +74,11 @@ pub(super) fn create(init: &InitArgs, hosts: &[SiteHost]) -> Result<(), CliError
     check_options(init, hosts.len())?;
     plan_cluster(init, dir, &MemberSettings::new_cluster(init), hosts, &Credentials::generate()?)?.write()?;
     output::line(format!(
-        "Copy each host's folder to it, {HOW_TO_START_NODE}\nThen, on this machine:\n  . {}\n  causeway status\n{}\n\
-         Give a program the URLs of its site's host, with copies of {APP_TOKEN} and {CA}. The options are those of Django, Celery and redis-py:\n  \
+        "Copy each host's directory to it, {HOW_TO_START_NODE}\nThen, on this machine:\n  . {}\n  causeway status\n{}\n\
+         Give an application the URLs of its site's host, with copies of {APP_TOKEN} and {CA}. The options are those of Django, Celery and \
+         redis-py:\n  \
          token=$(cat {APP_TOKEN})\n{}{}\n\
-         Keep {} private. The certificates last {} days; 'causeway init --renew' makes new ones.{}",
+         Keep {} private. The certificates are valid for {} days; 'causeway init --renew' creates new ones.{}",
         shell_word(&dir.join(CLIENT_ENV))?,
         console_advice(init, dir, &hosts[0]),
         redis_urls(init, &hosts[0]),
@@ -92,7 +93,7 @@ pub(super) fn create(init: &InitArgs, hosts: &[SiteHost]) -> Result<(), CliError
 pub(super) fn check_options(init: &InitArgs, hosts: usize) -> Result<(), CliError> {
     if fs::read_dir(&init.dir).is_ok_and(|mut entries| entries.next().is_some()) {
         return Err(CliError::Usage(format!(
-            "{} is not empty, and stays as it is: use --add, --remove, --replace or --renew for its cluster, or --dir for a new one",
+            "{} is not empty, and was not changed: use --add, --remove, --replace or --renew for its cluster, or --dir for a new one",
             init.dir.display()
         )));
     }
@@ -116,7 +117,7 @@ pub(super) fn plan_cluster(
     credentials: &Credentials,
 ) -> Result<FilePlan, CliError> {
     let Credentials { authority, ca, admin, app, backup } = credentials;
-    let secret = secrets::new_secret().map_err(|error| CliError::Failed(format!("no random bits: {error}")))?;
+    let secret = secrets::new_secret().map_err(|error| CliError::Failed(format!("can't get random bytes: {error}")))?;
     let folders = settings.join(hosts, |host| own_settings::with_ports(host, init.ports))?;
     let mut plan = FilePlan::new(dir);
     credentials.add_for_programs(&mut plan);
@@ -134,7 +135,7 @@ pub(super) fn plan_cluster(
 
 pub(super) fn console_advice(init: &InitArgs, dir: &Path, host: &SiteHost) -> String {
     format!(
-        "The console is at https://{}, and takes the token in {}.\nYour browser trusts it once you import {} as an authority.",
+        "The console is at https://{}, and accepts the token in {}.\nYour browser trusts it once you import {} as a CA.",
         host.with_port(init.ports.http),
         dir.join(ADMIN_TOKEN).display(),
         dir.join(CA).display()

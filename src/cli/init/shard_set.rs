@@ -111,15 +111,16 @@ fn next_steps(init: &InitArgs, address: &str) -> String {
     let console = console_advice(init, &init.dir.join(&first.name), &first.hosts[0]);
     let dir = init.dir.display();
     format!(
-        "Each shard is a cluster, with the directory {dir}/SHARD. Copy each folder {dir}/SHARD/HOST to its host, \
+        "Each shard is a cluster, with the directory {dir}/SHARD. Copy each directory {dir}/SHARD/HOST to its host, \
          {HOW_TO_START_NODE}\n\
          Check each shard on this machine:\n  . {dir}/SHARD/client.env\n  causeway status\n{console}\n\
-         Beside the programs of site N, run HAProxy with copies of haproxy-N.cfg and {CA}. Site 1 has the first host of each shard.\n\
-         Give a program's client for Redis Cluster this URL, with copies of {APP_TOKEN} and {CA}:\n  \
+         Next to the applications of site N, run HAProxy with copies of haproxy-N.cfg and {CA}. Site 1 has the first host of each \
+         shard.\n\
+         Give an application's Redis Cluster client this URL, with copies of {APP_TOKEN} and {CA}:\n  \
          token=$(cat {APP_TOKEN})\n  \
          REDIS_URL=\"rediss://:$token@{address}?ssl_cert_reqs=required&ssl_ca_certs={CA}\"\n\
-         Each shard needs a continuous backup of its own, from its folder causeway-backup.\n\
-         Keep {dir} private. The certificates last {} days; 'causeway init --renew --dir {dir}/SHARD' makes new ones.{}",
+         Each shard needs a continuous backup of its own, from its directory causeway-backup.\n\
+         Keep {dir} private. The certificates are valid for {} days; 'causeway init --renew --dir {dir}/SHARD' creates new ones.{}",
         init.days,
         majority_advice(init, first.hosts.len())
     )

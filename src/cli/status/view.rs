@@ -35,7 +35,7 @@ impl StatusBackup {
     fn shown(&self) -> Option<String> {
         match &self.horizon {
             Some(horizon) => Some(format!("has the writes up to {} ({})", shown(horizon), age(self.age_ms))),
-            None => self.max_age_ms.map(|_| "unknown, no follower has reported one".to_owned()),
+            None => self.max_age_ms.map(|_| "unknown, no backup agent has reported".to_owned()),
         }
     }
 }
@@ -158,7 +158,7 @@ impl StatusAnswer {
     /// Returns the state of a node as the queried node knows it.
     fn node_state(&self, node: &StatusNode) -> Cell {
         match (&node.facts, self.link_to(node)) {
-            _ if self.has_duplicate_id(node) => styled("two processes", BAD),
+            _ if self.has_duplicate_id(node) => styled("duplicate id", BAD),
             (_, Some(StatusLink { away_since: Some(since), .. })) => self.unreachable(since),
             (Some(facts), _) if facts.is_removed => styled("removed", BAD),
             (Some(facts), _) if facts.read_only => styled("read-only", BAD),
@@ -198,7 +198,7 @@ impl StatusAnswer {
         for (node, facts) in self.nodes.iter().filter_map(|node| Some((node, node.facts.as_ref()?))) {
             for link in &facts.links {
                 let waiting = match (&link.state_transfer, link.ops_to_ship) {
-                    (Some(transfer), _) => styled(format!("whole state, {}", transfer.shown()), WAITING),
+                    (Some(transfer), _) => styled(format!("state transfer, {}", transfer.shown()), WAITING),
                     (None, 0) => Cell::from("-"),
                     (None, ops) => styled(format!("{}, {}", counted(ops, "write"), bytes(link.bytes_to_ship)), WAITING),
                 };
@@ -238,7 +238,7 @@ impl StatusAnswer {
     }
 
     fn unreachable(&self, since: &str) -> Cell {
-        styled(format!("away {}", self.since(since)), BAD)
+        styled(format!("unreachable {}", self.since(since)), BAD)
     }
 
     /// Returns how long ago a time was, by the clock of the queried node.

@@ -53,10 +53,10 @@ pub struct UndoArgs {
     /// Shows what would happen, and writes nothing to the cluster
     #[arg(long)]
     dry_run: bool,
-    /// Goes on although the archive lacks some of the writes since the mistake
+    /// Continues although the archive lacks some of the writes since the mistake
     #[arg(long)]
     allow_gaps: bool,
-    /// Refuses a mistake whose keys would need more memory than this [default: the limit of the container or the machine]
+    /// Aborts if the keys to restore would need more memory than this [default: the limit of the container or the machine]
     #[arg(long, value_name = "BYTES")]
     max_memory: Option<ByteSize>,
     #[command(flatten)]

@@ -47,7 +47,7 @@ impl UndoNode {
         match answer.unreachable.first() {
             None => Ok(answer),
             Some(peer) => Err(CliError::Failed(format!(
-                "{node} does not reach its peer {peer}, whose clients may have changed the keys: try again when it is back or removed"
+                "{node} can't reach its peer {peer}, whose clients may have changed the keys: try again when it is back or removed"
             ))),
         }
     }
@@ -152,7 +152,7 @@ impl UndoReader {
             };
             if !allows_gaps {
                 return Err(CliError::Negative(format!(
-                    "{gap}. Keys that clients have deleted in that time would come back; --allow-gaps accepts that"
+                    "{gap}. Keys that clients have deleted in that time would be restored; --allow-gaps accepts that"
                 )));
             }
             self.mistaken_keys.record_gap();

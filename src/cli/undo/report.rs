@@ -13,8 +13,8 @@ use crate::output::{self, counted, escaped_bytes};
 
 /// The warning that the command prints after an undo. The undo's writes bypass Raft, so they can break ids, locks and job queues.
 /// The undo can't tell which keys are used for those, so the user must check.
-const IDS_AND_LOCKS: &str = "check ids, locks and queues: a counter may be below the ids that clients have taken, \
-    a restored lock may have no holder, and a restored job may run again";
+const IDS_AND_LOCKS: &str = "check ids, locks and queues: a counter may be lower than ids that clients already use, a \
+    restored lock may have no holder, and a restored job may run again";
 
 /// The outcome of the undo for one key. Each key that the mistaken delete has removed gets exactly one outcome.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -75,7 +75,7 @@ impl UndoReport {
         }
         if mistaken_keys.keys.values().any(|key| key.later_outcome == LaterOutcome::Deleted) {
             line(
-                "to get a deleted key back, find its deletes with 'causeway backup --list DIR --deleted KEY'. Undo all \
+                "to recover a deleted key, find its deletes with 'causeway backup --list DIR --deleted KEY'. Undo all \
                  mistaken ones in one command, or restore the archive with --before the first",
             )?;
         }
@@ -119,10 +119,10 @@ impl UndoReport {
         Some(match (outcome, &key.later_outcome) {
             (KeyOutcome::Refused, _) => ("left out", self.refused[name].clone()),
             (KeyOutcome::LeftOut, _) => {
-                let why = "another command of the flush's write has changed it, and may have been a log-out";
-                ("left out", format!("{why}. To get it back, {}", copy()))
+                let why = "another command of the flush's write has changed it, and may have been a logout";
+                ("left out", format!("{why}. To recover it, {}", copy()))
             }
-            (KeyOutcome::Lost, _) => ("lost", format!("it has no value. To get it back, {}", copy())),
+            (KeyOutcome::Lost, _) => ("lost", format!("it has no value. To recover it, {}", copy())),
             (_, LaterOutcome::Written) => match self.low_counters.get(name) {
                 Some([new, old]) => {
                     ("kept", format!("a client has written it since. It is {new}, and was {old}, so it may repeat ids"))
@@ -132,31 +132,31 @@ impl UndoReport {
             (_, LaterOutcome::Deleted) => ("kept", "another write has deleted it, too".to_owned()),
             (_, LaterOutcome::Returned(_)) if key.is_mixed => (
                 "check",
-                "a client has changed it while it came back, so it may have siblings or the old value".to_owned(),
+                "a client has changed it during the undo, so it may have siblings or the old value".to_owned(),
             ),
             _ if key.is_saved && first_delete.is_some() => {
-                let why = "a client has written it between two deletes, and only that value comes back";
+                let why = "a client has written it between two deletes, and only that value is restored";
                 ("check", format!("{why}. A counter may repeat ids. For the older value, {}", copy()))
             }
             _ if key.is_saved && key.had_siblings => {
-                ("check", "it had concurrent values, and only the newest comes back".to_owned())
+                ("check", "it had concurrent values, and only the newest is restored".to_owned())
             }
             _ => return None,
         })
     }
 
     fn summary(&self, count: impl Fn(KeyOutcome) -> u64) -> String {
-        let verb = if self.is_dry_run { "would bring" } else { "brought" };
+        let verb = if self.is_dry_run { "would restore" } else { "restored" };
         let returned = counted(count(KeyOutcome::Returned), "key");
         let rare = [
-            (count(KeyOutcome::ReturnedEarlier), "back already"),
+            (count(KeyOutcome::ReturnedEarlier), "already restored"),
             (count(KeyOutcome::LeftOut), "left out"),
             (count(KeyOutcome::Lost) + count(KeyOutcome::FlushedTwice), "lost"),
         ];
         let rare =
             rare.iter().filter(|(count, _)| *count > 0).map(|(count, what)| format!(", {count} {what}")).join("");
         let changed = count(KeyOutcome::Changed);
-        format!("{verb} back {returned}; {changed} changed since, {} expired{rare}", count(KeyOutcome::Expired))
+        format!("{verb} {returned}; {changed} changed since, {} expired{rare}", count(KeyOutcome::Expired))
     }
 
     fn verdict(&self, count: impl Fn(KeyOutcome) -> u64) -> Result<(), CliError> {
@@ -169,9 +169,9 @@ impl UndoReport {
                 words.chain(self.rivals.iter().map(Dot::to_string)).join(" ")
             )
         } else if count(KeyOutcome::Refused) > 0 {
-            format!("the node has refused {}", keys(KeyOutcome::Refused))
+            format!("the node has rejected {}", keys(KeyOutcome::Refused))
         } else if count(KeyOutcome::Lost) > 0 {
-            format!("the undo could not bring back {}", keys(KeyOutcome::Lost))
+            format!("the undo could not restore {}", keys(KeyOutcome::Lost))
         } else {
             return Ok(());
         };

@@ -64,7 +64,7 @@ impl<'a> KeySender<'a> {
                 return Ok(());
             }
         }
-        Err(CliError::Failed("the node is too busy to take the keys".to_owned()))
+        Err(CliError::Failed("the node is too busy to accept the keys".to_owned()))
     }
 
     fn is_wanted(&self, saved: &SavedKey) -> bool {
@@ -94,7 +94,7 @@ impl<'a> KeySender<'a> {
                 check_status(&answer, None)?;
                 let UndoAnswer { present, unchecked, everywhere } = parse(&answer)?;
                 if !everywhere {
-                    return Err(CliError::Failed("a peer does not take the keys".to_owned()));
+                    return Err(CliError::Failed("a peer does not accept the keys".to_owned()));
                 }
                 // The keys in `present` exist at the node, although the undo has read no op that wrote them after the mistake.
                 // Either a write was concurrent with the mistake and has survived it, or the write is in a gap of the archive.

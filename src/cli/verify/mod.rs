@@ -235,7 +235,7 @@ fn describe(outcome: &Result<(), CliError>, round: &VerifyRound, differences: &[
             let place = match found {
                 KeyLocation::First => format!("only at {one}"),
                 KeyLocation::Second => format!("only at {other}"),
-                KeyLocation::Both => "at both, not the same".to_owned(),
+                KeyLocation::Both => "at both, with different values".to_owned(),
             };
             table.row(vec![Cell::from(place), output::shown(key).into()]);
         }
@@ -243,9 +243,7 @@ fn describe(outcome: &Result<(), CliError>, round: &VerifyRound, differences: &[
             output::line(table)?;
         }
         if *buckets_left_out > 0 {
-            output::line(format_args!(
-                "… there may be more: {buckets_left_out} of 256 buckets were not looked through"
-            ))?;
+            output::line(format_args!("… there may be more: {buckets_left_out} of 256 buckets were not searched"))?;
         }
     }
     Ok(())

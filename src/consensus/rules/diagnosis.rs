@@ -7,15 +7,15 @@ use super::rivalry::{RivalGroup, is_in_living_group};
 use crate::reports::{MAX_ROUND_TRIP, VoterReports};
 
 pub(crate) const REMOVED: &str =
-    "the other nodes have this one in CAUSEWAY_REMOVED, so it takes no part in their group";
+    "the other nodes have this one in CAUSEWAY_REMOVED, so it is not a member of their Raft group";
 
 pub(crate) const OUTLIVED: &str =
-    "most voters are in CAUSEWAY_REMOVED, but still run: stop them, so that the others can take ordered writes";
+    "most voters are in CAUSEWAY_REMOVED, but still run: stop them, so that the others can accept ordered writes";
 
 pub(crate) fn raft_failure(error: &str) -> String {
     format!(
-        "Raft has ended, and this node does not vote: restart it. If Raft ends again, and the others have a primary, stop this node, \
-         move the file 'group' out of its data directory, and start it. The error was: {error}"
+        "Raft has stopped, and this node does not vote: restart it. If Raft stops again, and the others have a primary, stop this \
+         node, move the file 'group' out of its data directory, and start it. The error was: {error}"
     )
 }
 
@@ -23,13 +23,14 @@ pub(crate) fn rivalry(rival: &RivalGroup) -> String {
     let nodes = ids(&rival.nodes);
     if rival.supersedes {
         return format!(
-            "the group of this node is superseded by that of the nodes {nodes}, and takes no writes. This node joins that group when it \
-             has a primary: start its voters, or add those that are gone for good to CAUSEWAY_REMOVED on all nodes"
+            "the Raft group of this node is superseded by that of the nodes {nodes}, and accepts no writes. This node joins that group \
+             when it has a primary: start its voters, or add those that are permanently lost to CAUSEWAY_REMOVED on all nodes"
         );
     }
     format!(
-        "there are two groups, and that of this node takes no writes beside that of the nodes {nodes}. End one of them, usually that of \
-         the hosts that have returned: stop its nodes, move the file 'group' out of their data directories, and start them"
+        "there are two Raft groups, and this node's group accepts no writes while the group of the nodes {nodes} exists. Dissolve one \
+         of them, usually that of the hosts that have returned: stop its nodes, move the file 'group' out of their data directories, \
+         and start them"
     )
 }
 
@@ -45,14 +46,14 @@ pub(crate) fn obstacle(reports: &VoterReports<'_>, forgotten: &[NodeId]) -> Opti
     if is_in_living_group(own) {
         (!forgotten.is_empty()).then(|| {
             format!(
-                "the group has no majority without the voters {}, which are not in CAUSEWAY_PEERS. If they are gone for good, add them to \
-                 CAUSEWAY_REMOVED on all nodes",
+                "the Raft group has no quorum without the voters {}, which are not in CAUSEWAY_PEERS. If they are permanently lost, add \
+                 them to CAUSEWAY_REMOVED on all nodes",
                 ids(forgotten)
             )
         })
     } else if let Some(peer) = reports.peers().find(has_other_list) {
         Some(format!(
-            "this node can't form or join a group, because CAUSEWAY_PEERS has {} here, and {} at node {}. Give all nodes the same list",
+            "this node can't form or join a Raft group, because CAUSEWAY_PEERS has {} here, and {} at node {}. Give all nodes the same list",
             ids(own.list.as_ref()?),
             ids(peer.list.as_ref()?),
             peer.voter.node
@@ -61,14 +62,14 @@ pub(crate) fn obstacle(reports: &VoterReports<'_>, forgotten: &[NodeId]) -> Opti
         None
     } else if let Some(peer) = reports.peers().find(|peer| is_in_living_group(peer)) {
         Some(format!(
-            "the group of node {} has no majority, and can't admit this node. Start its voters, or add those that are gone for good to \
-             CAUSEWAY_REMOVED on all nodes",
+            "the Raft group of node {} has no quorum, and can't admit this node. Start its voters, or add those that are permanently \
+             lost to CAUSEWAY_REMOVED on all nodes",
             peer.voter.node
         ))
     } else if !reports.outsiders.is_empty() {
         Some(format!(
-            "no group can form, because the nodes {} have no ordered databases. Give all nodes this release, and the same \
-             CAUSEWAY_REDIS_ORDERED",
+            "no Raft group can form, because the nodes {} have no ordered databases. Give all nodes this release, and the \
+             same CAUSEWAY_REDIS_ORDERED",
             ids(&reports.outsiders)
         ))
     } else if !reports.silent.is_empty() {
@@ -76,7 +77,7 @@ pub(crate) fn obstacle(reports: &VoterReports<'_>, forgotten: &[NodeId]) -> Opti
             node.map_or_else(|| format!("the peer at {url}"), |id| format!("node {id}"))
         };
         Some(format!(
-            "no group can form until all nodes in CAUSEWAY_PEERS answer. Start {}, or move nodes that are gone for good to CAUSEWAY_REMOVED",
+            "no Raft group can form until all nodes in CAUSEWAY_PEERS respond. Start {}, or move nodes that are permanently lost to CAUSEWAY_REMOVED",
             Vec::from_iter(reports.silent.iter().map(name)).join(" and ")
         ))
     } else {
@@ -89,15 +90,15 @@ pub(crate) fn warnings(reports: &VoterReports<'_>) -> Vec<String> {
     let takes_writes = matches!(reports.own.group_state, GroupState::Led | GroupState::WithoutQuorum);
     if takes_writes && !reports.all().any(|report| report.has_confirmed_time) {
         warnings.push(
-            "expiries in ordered databases may be wrong, because the clocks of no majority have agreed within a second. Check the time \
-             service of all nodes"
+            "expiries in ordered databases may be wrong, because no majority of the clocks has agreed within a second. Check the time \
+             synchronization of all nodes"
                 .to_owned(),
         );
     }
     for node in &reports.distant {
         warnings.push(format!(
             "a round trip to node {node} takes more than {} ms, which is the limit for ordered databases. Their writes can pause, run \
-             without a majority, or be refused",
+             without a quorum, or be rejected",
             MAX_ROUND_TRIP.as_millis()
         ));
     }

@@ -38,8 +38,8 @@ impl TransferReason {
     pub(crate) fn text(self) -> &'static str {
         match self {
             Self::Sick(sickness) => sickness,
-            Self::Stopping => "it stops",
-            Self::Unfit => "it drains, catches up, or lacks room on its disk",
+            Self::Stopping => "it is stopping",
+            Self::Unfit => "it is draining, catching up, or low on disk space",
             Self::Unreached => "the calls of most voters don't reach it",
             Self::OtherList => "most voters have another CAUSEWAY_PEERS",
             Self::ServesFewer => "more voters reach that node",

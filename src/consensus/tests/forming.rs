@@ -56,10 +56,10 @@ fn obstacle_names_its_setting() {
         ("two voters are forgotten", |s| _ = s.isolate().list(&[0], &[0, 3, 4]), Some("without the voters 1,2")),
         ("one of them is", |s| s.isolate().list(&[0], &[0, 3, 4]).removed = vec![1], Some("without the voters 2,")),
         ("the others are a majority", |s| _ = s.isolate().list(&[0], &[0, 1, 3]), None),
-        ("a new node beside them", |s| _ = s.isolate().wipe(&[0, 1]), Some("the group of node 2 has no majority")),
+        ("a new node beside them", |s| _ = s.isolate().wipe(&[0, 1]), Some("the Raft group of node 2 has no quorum")),
         ("a new node that will be admitted", |s| s.wipe(&[0]).nodes[0].group_state = GroupState::Partitioned, None),
         ("the lists differ", |s| _ = new(s).list(&[2], &[0, 2]), Some("has 0,1,2 here, and 0,2 at node 2")),
-        ("a node is away", |s| new(s).unreachable = vec![2], Some("until all nodes in CAUSEWAY_PEERS answer")),
+        ("a node is away", |s| new(s).unreachable = vec![2], Some("until all nodes in CAUSEWAY_PEERS respond")),
         ("a node lacks the setting", |s| doomed(s).outsiders = vec![2], Some("CAUSEWAY_REDIS_ORDERED")),
     ];
     for (name, change, expected) in rows {

@@ -27,8 +27,8 @@ refusals!(FetchRefusals: query::NONE_KNOWN, problem::OF_STORE, &[Kind::BadContex
 
 /// Get the next writes for a continuous backup
 ///
-/// This is the call of `causeway backup --follow`. The answer has the next synced writes that the context lacks, or says why this
-/// node can't continue it. Without a context, it has only this node's version vector.
+/// This is the call of `causeway backup --follow`. The response has the next synced writes that the context lacks, or says why
+/// this node can't continue it. Without a context, it has only this node's version vector.
 #[utoipa::path(
     get, path = "/backup/ops", operation_id = "backup_ops", tag = "data",
     params(ArchiveHeaders),
@@ -63,7 +63,7 @@ pub(super) async fn fetch_ops(State(state): SharedAdminState, request: Request) 
 /// How long the response waits for all nodes to have the restored keys.
 const PEER_WAIT: Duration = Duration::from_secs(30);
 
-/// The keys that it does not name are back, or have expired.
+/// The keys that it does not name are restored, or have expired.
 #[derive(Serialize, ToSchema)]
 struct ReturnedKeys {
     /// The keys that have another value.
@@ -78,7 +78,7 @@ struct ReturnedKeys {
 
 refusals!(ReturnRefusals: query::NONE_KNOWN, problem::OF_WRITE, body::OF_BYTES, &[Kind::CollectionTooLarge, Kind::CatchingUp]);
 
-/// Bring deleted keys back
+/// Restore deleted keys
 ///
 /// This is the call of `causeway undo`. It writes those of the keys that have no value, and have not changed since the client's check.
 #[utoipa::path(

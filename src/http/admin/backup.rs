@@ -38,8 +38,9 @@ refusals!(Refusals: query::REFUSALS, problem::OF_STORE, &[Kind::BadParameter, Ki
 
 /// Get the whole state as of one instant
 ///
-/// The answer is the file that `causeway backup` writes. `causeway restore` makes a data directory from it. An
-/// interrupted backup lacks its end. A node refuses if it is behind its peers, or if it is empty and has met none of them.
+/// The response is the file that `causeway backup` writes. `causeway restore` makes a data directory from it. An
+/// interrupted backup lacks its end. A node rejects if it is behind its peers, or if it is empty and has reached none of
+/// them.
 #[utoipa::path(
     get, path = "/backup", operation_id = "backup", tag = "data",
     params(("allow_behind" = Option<bool>, Query, nullable = false, description = "`true`: also from a node that is behind")),
@@ -60,7 +61,7 @@ pub(super) async fn backup(State(state): SharedAdminState, request: Request) -> 
         return Ok(answer(Body::from_stream(stream::empty::<io::Result<Bytes>>())));
     }
     let permit = state.backups.clone().try_acquire_owned().map_err(|_| {
-        let detail = format!("{MAX_BACKUPS} backups are being made already");
+        let detail = format!("{MAX_BACKUPS} backups are already in progress");
         Problem::new(Kind::Overloaded, detail).with("limit", MAX_BACKUPS)
     })?;
     let (snapshot, head) = snapshot_and_head(&state.node).await?;
@@ -131,12 +132,12 @@ async fn send(
 ) -> Option<()> {
     let send = async |bytes: Vec<u8>, is_last| {
         if !access.stands(&state.options.clients) {
-            tracing::warn!("a backup was cut off: its token was withdrawn");
+            tracing::warn!("a backup was aborted: its token was revoked");
             return None;
         }
         let sent = chunks.send(BackupChunk { bytes: bytes.into(), is_last });
         let Ok(sent) = timeout(state.options.backup_timeout, sent).await else {
-            tracing::warn!("a backup was cut off: its client read nothing for {:?}", state.options.backup_timeout);
+            tracing::warn!("a backup was aborted: its client read nothing for {:?}", state.options.backup_timeout);
             return None;
         };
         sent.ok()
@@ -177,7 +178,7 @@ fn body(from: mpsc::Receiver<BackupChunk>) -> Body {
         let mut from = from?;
         Some(match from.recv().await {
             Some(BackupChunk { bytes, is_last }) => (Ok(bytes), (!is_last).then_some(from)),
-            None => (Err(io::Error::other("the backup was cut off")), None),
+            None => (Err(io::Error::other("the backup was aborted")), None),
         })
     }))
 }

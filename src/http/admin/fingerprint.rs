@@ -81,7 +81,7 @@ refusals!(Refusals: query::REFUSALS, problem::OF_STORE, &[Kind::BadParameter]);
 
 /// Get a hash of the whole state, to compare nodes
 ///
-/// Nodes with equal vectors have equal fingerprints. With `bucket`, the answer lists the keys of one of the 256
+/// Nodes with equal vectors have equal fingerprints. With `bucket`, the response lists the keys of one of the 256
 /// buckets.
 #[utoipa::path(
     get, path = "/fingerprint", operation_id = "fingerprint", tag = "data",
@@ -96,7 +96,7 @@ pub(super) async fn fingerprint(State(state): SharedAdminState, request: Request
     let bucket = bucket.as_deref().map(bucket_of_parameter).transpose()?;
     state.node.health().until_recovered().await;
     let permit = state.walks.clone().try_acquire_owned().map_err(|_| {
-        let detail = format!("{MAX_WALKS} fingerprints are being made already, and each reads the whole store");
+        let detail = format!("{MAX_WALKS} fingerprints are already being computed, and each reads the whole store");
         Problem::new(Kind::Overloaded, detail).with("limit", MAX_WALKS)
     })?;
     // The scan is cancelled when `_waiting` is dropped, which happens when the node stops. A client that disconnects does not
@@ -199,7 +199,7 @@ impl FingerprintWalk<'_> {
 
     fn check_wanted(&self) -> Result<(), Problem> {
         if self.gone.is_closed() {
-            return Err(Problem::new(Kind::Internal, "nobody waits for this fingerprint any more"));
+            return Err(Problem::new(Kind::Internal, "no client waits for this fingerprint any more"));
         }
         Ok(())
     }

@@ -32,7 +32,7 @@ refusals!(LiveRefusals: &[]);
 
 /// Check whether the process runs
 ///
-/// The answer is `200` as long as the process can answer. A query is ignored.
+/// The response is `200` as long as the process can respond. A query is ignored.
 #[utoipa::path(
     get, path = "/livez", operation_id = "livez", tag = "node",
     responses(
@@ -51,9 +51,9 @@ refusals!(ReadyRefusals: NOT_READY);
 
 /// Check whether the node accepts reads and writes
 ///
-/// Fails after a failed commit, if the node's id was started too often, while it is being drained, while the disk
-/// has too little room for writes, or once the other nodes have removed it. Also fails at a node that has never caught up, if a peer belongs
-/// to another cluster. Needs no peer, so a loading node passes. A query is ignored.
+/// Fails after a failed commit, if the node's id was started too often, while it is being drained, while the disk has too little space for
+/// writes, or once the other nodes have removed it. Also fails at a node that has never caught up, if a peer belongs to another cluster.
+/// Needs no peer, so a loading node passes. A query is ignored.
 #[utoipa::path(
     get, path = "/readyz", operation_id = "readyz", tag = "node",
     responses(
@@ -64,13 +64,13 @@ refusals!(ReadyRefusals: NOT_READY);
 pub(super) async fn ready(State(state): SharedAdminState) -> Result<Healthy, Problem> {
     let view = state.node.view();
     if view.read_only {
-        let detail = "a commit failed, or the data directory is gone: the log has the cause. This node still answers reads, \
-                      and takes writes again after a restart";
+        let detail = "a commit failed, or the data directory is gone: the log has the cause. This node still serves reads, \
+                      and accepts writes again after a restart";
         return Err(Problem::new(Kind::ReadOnly, detail));
     }
     if view.out_of_incarnations {
-        let detail = "this node's id has used all its incarnations; this node still answers reads, and a node \
-                      with another id must take its place";
+        let detail = "this node's id has used all its incarnations; this node still serves reads, and a node with \
+                      another id must replace it";
         return Err(Problem::new(Kind::TooManyIncarnations, detail).with("limit", MAX_INCARNATIONS));
     }
     if state.node.health().is_removed() {
@@ -92,13 +92,13 @@ refusals!(StrictRefusals: NOT_READY, &[Kind::DiskStalled]);
 
 /// Check whether the node is ready and has caught up
 ///
-/// Fails like `/readyz`, and also until the node has caught up, since its start, with the peers that it reaches. A node
-/// that is cut off passes, unless it is loading. A node that has never caught up also fails while a peer answers but sends nothing.
-/// A node with ordered databases also fails after its start until it votes and has caught up with their primary, or has found
-/// that no primary admits it.
+/// Fails like `/readyz`, and also until the node has caught up, since its start, with the peers that it reaches. A node that is
+/// partitioned passes, unless it is loading. A node that has never caught up also fails while a peer responds but sends nothing. A
+/// node with ordered databases also fails after its start until it votes and has caught up with their primary, or has found that no
+/// primary admits it.
 ///
 /// It also fails while the node has been waiting for its disk for over 10 s. With the query `stand_in=1`, such a node passes unless a
-/// peer serves. So does a node that has served, and catches up with a peer that answers late. Any other query is ignored.
+/// peer serves. So does a node that has served, and catches up with a peer that responds late. Any other query is ignored.
 #[utoipa::path(
     get, path = "/readyz/strict", operation_id = "readyz_strict", tag = "node",
     responses(
@@ -114,7 +114,7 @@ pub(super) async fn strictly_ready(state: SharedAdminState, RawQuery(query): Raw
     if let Some(waited) = health.disk_stall()
         && !stands_in()
     {
-        let detail = format!("the disk has not answered for {} s: writes wait, and reads go on", waited.as_secs());
+        let detail = format!("the disk has not responded for {} s: writes wait, and reads continue", waited.as_secs());
         return Err(Problem::new(Kind::DiskStalled, detail));
     }
     health.check_join().map_err(|stalled| Problem::new(Kind::CatchingUp, stalled.to_string()))?;
@@ -123,7 +123,7 @@ pub(super) async fn strictly_ready(state: SharedAdminState, RawQuery(query): Raw
     // checking whether the node is waiting at all. In the other order, the wait could end between the two steps, and the message
     // could then give the wrong reason.
     let detail = if health.catch_up() != CatchUp::UnderWay && health.awaits_group() {
-        "this node waits for the group of its ordered databases: it has no primary yet, does not vote yet, or lags"
+        "this node waits for the Raft group of its ordered databases: it has no primary yet, does not vote yet, or lags"
     } else {
         "this node may still lack writes from before its start"
     };

@@ -7,17 +7,17 @@ use utoipa::ToSchema;
 
 use crate::common::view::time;
 
-/// How far the continuous backup has come. With several followers, it is the youngest backup.
+/// The progress of the continuous backup. With several backup agents, it is that of the most recent backup.
 #[derive(Serialize, ToSchema)]
 #[schema(as = ContinuousBackup)]
 pub(super) struct BackupView {
-    /// The archive has all writes that most nodes had at this time; `null` if no follower has reported a backup.
+    /// The archive has all writes that most nodes had at this time; `null` if no backup agent has reported a backup.
     #[schema(required, format = DateTime)]
     horizon: Option<String>,
     /// How long ago that was.
     #[schema(required)]
     age_ms: Option<u64>,
-    /// The smallest `CAUSEWAY_BACKUP_MAX_AGE_MS` of the nodes that answer; `null` if none has that setting.
+    /// The smallest `CAUSEWAY_BACKUP_MAX_AGE_MS` of the nodes that respond; `null` if none has that setting.
     #[schema(required)]
     max_age_ms: Option<u64>,
 }

@@ -24,8 +24,8 @@ refusals!(Refusals: query::NONE_KNOWN, problem::OF_STORE);
 
 /// End the loading of this node
 ///
-/// The node then answers from the data that it has, also after a restart. The peers that reach it stop loading, too. Use this only
-/// for a new cluster, or if all nodes that had the data are lost.
+/// The node then serves the data that it has, also after a restart. The peers that reach it stop loading, too. Use this only for a
+/// new cluster, or if all nodes that had the data are lost.
 #[utoipa::path(
     post, path = "/bootstrap", operation_id = "bootstrap", tag = "node",
     responses((status = 200, description = "The node is not loading", body = Bootstrapped), Refusals),
@@ -34,7 +34,7 @@ pub(super) async fn bootstrap(State(state): SharedClusterState, uri: Uri) -> Res
     let [] = query::params(uri.query(), [])?;
     let was_loading = state.node.end_loading().await?;
     if was_loading {
-        tracing::info!("a client has ended the loading: this node answers from the data that it has");
+        tracing::info!("a client has ended the loading: this node serves the data that it has");
     }
     Ok(view::json(&Bootstrapped { node: state.node.members().own.0, was_loading }))
 }

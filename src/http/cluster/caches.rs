@@ -11,7 +11,7 @@ use utoipa::ToSchema;
 pub(super) struct CachesView {
     /// The databases that all members last reported as caches.
     databases: Vec<usize>,
-    /// The other databases that the node's settings name as caches. They are local databases until all members agree.
+    /// The other databases that the node's settings name as caches. They are active-active databases until all members agree.
     differing: Vec<usize>,
     /// The size of the keys and values.
     bytes: u64,

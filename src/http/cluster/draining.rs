@@ -33,7 +33,7 @@ pub(super) struct DrainView {
     since: String,
     /// Whether there are other configured nodes, and all of them are known to have everything that this node had.
     done: bool,
-    /// Writes that were accepted before draining began and are not answered yet. The clean-up of the caches counts as one.
+    /// Writes that were accepted before draining began and have no response yet. The clean-up of the caches counts as one.
     writes_under_way: usize,
     /// The peers that are not known to have everything.
     behind: Vec<BehindView>,
@@ -43,17 +43,17 @@ pub(super) struct DrainView {
 #[derive(Serialize, ToSchema)]
 #[schema(as = PeerBehind)]
 struct BehindView {
-    /// The peer's id; `null` until the peer has told it.
+    /// The peer's id; `null` until the peer has reported it.
     #[schema(required)]
     node: Option<u32>,
     address: String,
     /// How many ops the peer lacks, by what it last reported; `null` until it has reported.
     #[schema(required)]
     ops: Option<u64>,
-    /// Since when the peer does not answer. What it reported earlier then does not count.
+    /// Since when the peer is unreachable. What it reported earlier then does not count.
     #[schema(required, format = DateTime)]
     away_since: Option<String>,
-    /// Why the peer does not answer.
+    /// Why the peer is unreachable.
     #[schema(required)]
     why: Option<String>,
 }
@@ -90,7 +90,7 @@ refusals!(ShownRefusals: query::NONE_KNOWN);
 
 /// Show whether this node is being drained
 ///
-/// The answer lists the peers that lack something that the node had when draining began.
+/// The response lists the peers that lack something that the node had when draining began.
 #[utoipa::path(
     get, path = "/draining", operation_id = "draining", tag = "node",
     responses((status = 200, description = "The progress", body = DrainingView), ShownRefusals),
@@ -104,7 +104,7 @@ refusals!(Refusals: query::NONE_KNOWN, body::REFUSALS, json::OF_FLAG);
 
 /// Start or end the draining of this node
 ///
-/// While it is being drained, the node refuses writes of clients (`503`), also in `/readyz`. Reads and replication
+/// While it is being drained, the node rejects writes of clients (`503`), also in `/readyz`. Reads and replication
 /// continue. A restart ends draining. Starting it again extends it to what the node has now.
 #[utoipa::path(
     put, path = "/draining", operation_id = "set_draining", tag = "node",
@@ -117,8 +117,8 @@ pub(super) async fn set(State(state): SharedClusterState, request: Request) -> R
     let draining = json::flag(&text.as_str()?, "draining")?;
     state.node.set_draining(draining);
     match draining {
-        true => tracing::warn!("this node is being drained: it takes no more writes"),
-        false => tracing::info!("this node is not being drained any more: it takes writes"),
+        true => tracing::warn!("this node is being drained: it rejects writes"),
+        false => tracing::info!("this node is no longer being drained: it accepts writes"),
     }
     Ok(answer(&state.node))
 }

@@ -16,7 +16,7 @@ use crate::common::refusals::refusals;
 use crate::common::view::{self, time};
 use crate::common::{blocking, query};
 
-/// One node's verdict on the cluster.
+/// One node's assessment of the cluster.
 #[derive(Serialize, ToSchema)]
 #[schema(as = Verdict)]
 struct VerdictView<'a> {
@@ -100,7 +100,7 @@ struct FindingView {
     /// An error that helps to find the cause; mostly `null`.
     #[schema(required)]
     detail: Option<String>,
-    /// What it does to clients.
+    /// How it affects clients.
     effect: &'static str,
     remedy: String,
     /// Up to five examples. Keys that the token may not read are left out, as are those over 512 bytes.

@@ -15,28 +15,28 @@ use crate::common::view::time;
 pub(super) struct OrderedDatabasesView {
     /// The numbers of the databases; empty if none is ordered.
     databases: Vec<u32>,
-    /// Whether their writes are refused unless a majority follows the primary.
+    /// Whether their writes require a quorum.
     majority: bool,
-    /// `null` if the node has not noticed since its start that two sides have written, to whichever keys. That is normal after a partition.
+    /// `null` if the node has not noticed since its start that two sides have written, to any keys. That is normal after a partition.
     #[schema(required)]
     two_primaries: Option<TwoPrimariesView>,
     /// `null` if the node has no ordered databases.
     #[schema(required)]
     group: Option<GroupStatusView>,
-    /// `null` if the node has not written apart since its start.
+    /// `null` if the node has not written without a quorum since its start.
     #[schema(required)]
     apart: Option<WritesWithoutQuorumView>,
 }
 
-/// A node's view of the consensus group, which decides the writes of ordered databases.
+/// A node's view of the Raft group, which orders the writes of ordered databases.
 #[derive(Serialize, PartialEq, ToSchema)]
 #[schema(as = ConsensusGroup)]
 struct GroupStatusView {
     /// `led`: the node has a primary. `searching`: it has had none for less than five seconds, and its ordered writes wait.
-    /// `cut-off`: it refuses them. `apart`: its side writes without a majority. `unordered`: they are local, because a peer
-    /// orders no database. `alone`: it has no peer with a Redis port.
+    /// `cut-off`: it rejects them. `apart`: its side writes without a quorum. `unordered`: they are not ordered, because a
+    /// peer orders no database. `alone`: it has no peer with a Redis port.
     standing: &'static str,
-    /// The group's primary, or the node at which this side writes apart; `null` if there is neither.
+    /// The group's primary, or the node at which this side writes without a quorum; `null` if there is neither.
     #[schema(required)]
     primary: Option<u32>,
     /// The term of the last entry that the node has applied. Each new primary has a higher one.
@@ -45,9 +45,9 @@ struct GroupStatusView {
     voters: Vec<u32>,
     /// The members that get the writes, and don't vote yet.
     learners: Vec<u32>,
-    /// The members that don't answer the node, have no primary, or are more than a second behind it.
+    /// The members that are unreachable from the node, have no primary, or are more than a second behind it.
     lagging: Vec<u32>,
-    /// What keeps the node from voting or from having a primary, and the remedy. `null` if the node knows of nothing that takes an
+    /// What keeps the node from voting or from having a primary, and the remedy. `null` if the node knows of nothing that needs an
     /// operator. The text is for people, and may change.
     #[schema(required)]
     obstacle: Option<String>,
@@ -55,7 +55,7 @@ struct GroupStatusView {
     warnings: Vec<String>,
 }
 
-/// Ordered writes that the node has run without a majority. The times describe the latest incident, which ends after a
+/// Ordered writes that the node has run without a quorum. The times describe the latest incident, which ends after a
 /// minute without such a write.
 #[derive(Serialize, PartialEq, ToSchema)]
 #[schema(as = ApartWrites)]
@@ -75,7 +75,7 @@ struct WritesWithoutQuorumView {
 struct TwoPrimariesView {
     /// The number of these writes since the node started.
     writes: u64,
-    /// The nodes that wrote on any side without the consensus group. The side of the majority has no entry.
+    /// The nodes that wrote on any side without the Raft group. The side with the quorum has no entry.
     nodes: Vec<u32>,
     /// Up to five keys that these writes changed. Keys that the token may not read are left out, as are those over 1 KiB.
     keys: Vec<String>,

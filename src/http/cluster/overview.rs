@@ -62,10 +62,10 @@ struct ClusterView<'a> {
 #[derive(Serialize, PartialEq, ToSchema)]
 #[schema(as = NodeOfCluster)]
 struct ClusterNodeView {
-    /// The node's id; `null` until the node has told it.
+    /// The node's id; `null` until the node has reported it.
     #[schema(required)]
     node: Option<u32>,
-    /// The address at which the answering node reaches it; `null` for itself.
+    /// The address at which the responding node reaches it; `null` for itself.
     #[schema(required)]
     address: Option<String>,
     #[serde(rename = "self")]
@@ -116,9 +116,9 @@ struct NodeReportView {
     removed: Vec<u32>,
     /// Nodes that sent it writes and are not in its list.
     unknown_members: Vec<UnknownMemberView>,
-    /// Whether the node is being drained: it refuses writes, and is to be stopped for good.
+    /// Whether the node is being drained: it rejects writes, and is to be stopped permanently.
     draining: bool,
-    /// Whether the node refuses all writes, because the other nodes have removed it.
+    /// Whether the node rejects all writes, because the other nodes have removed it.
     is_removed: bool,
     /// Damaged data that the node knows of; `null` if none.
     #[schema(required)]
@@ -199,7 +199,7 @@ refusals!(Refusals: query::NONE_KNOWN, problem::OF_STORE);
 
 /// Show all nodes and the links between them
 ///
-/// The node asks the others for up to a second. For those that don't answer, it shows their last report.
+/// The node asks the others for up to a second. For those that don't respond, it shows their last report.
 #[utoipa::path(
     get, path = "/cluster", operation_id = "cluster", tag = "cluster",
     responses((status = 200, description = "The cluster", body = ClusterView), Refusals),
@@ -253,8 +253,8 @@ fn other(link: &LinkReport, report: Option<PeerReport>, access: &KeyAccess) -> C
 
 /// Watch all nodes and the links between them
 ///
-/// Sends server-sent events `cluster`, each with the answer of `GET /cluster`: at once, when something has changed, and
-/// every two seconds. The last event is `closed`.
+/// Sends server-sent events `cluster`, each with the response of `GET /cluster`: at once, when something has changed,
+/// and every two seconds. The last event is `closed`.
 #[utoipa::path(
     get, path = "/cluster/events", operation_id = "cluster_events", tag = "cluster",
     responses((status = 200, description = "Events", body = sse::ServerSentEvent, content_type = "text/event-stream"), Refusals),

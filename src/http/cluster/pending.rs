@@ -37,7 +37,7 @@ struct PendingView {
     oldest: Option<String>,
     keys: Vec<PendingKeyView>,
     keys_left_out: usize,
-    /// How many messages the writes publish, of those that were looked at.
+    /// How many pub/sub messages the writes publish, of those that were looked at.
     messages: usize,
     ops_looked_at: usize,
 }
@@ -54,11 +54,11 @@ refusals!(Refusals: query::REFUSALS, problem::OF_STORE, &[Kind::BadParameter, Ki
 
 /// Show the writes that a peer lacks
 ///
-/// Compares this node's log with what the peer last reported. Only the keys in the answer can get siblings there.
+/// Compares this node's log with what the peer last reported. Only the keys in the response can get siblings there.
 #[utoipa::path(
     get, path = "/pending", operation_id = "pending", tag = "cluster",
     params(params::PeerParam),
-    responses((status = 200, description = "What waits", body = PendingView), Refusals),
+    responses((status = 200, description = "The writes that the peer lacks", body = PendingView), Refusals),
 )]
 pub(super) async fn pending(State(state): SharedClusterState, request: Request) -> Result<Response, Problem> {
     let [peer] = query::params(request.uri().query(), ["peer"])?;

@@ -36,9 +36,9 @@ struct StatusView {
     /// The cluster's id; `null` until all members have reached each other with release 0.9.0 or later.
     #[schema(required)]
     cluster_id: Option<String>,
-    /// The version of the node's program.
+    /// The version of the node's binary.
     version: String,
-    /// The source revision that the node's program was built from; `null` if unknown.
+    /// The source revision that the node's binary was built from; `null` if unknown.
     #[schema(required)]
     revision: Option<&'static str>,
     protocol: ProtocolView,
@@ -73,9 +73,9 @@ struct StatusView {
     state: &'static str,
     /// Whether this node has caught up, since its start, with the peers that it reaches. Also true if it reaches none, unless it is loading.
     caught_up: bool,
-    /// Whether the data directory is new, and this node still waits for the cluster's data. It then refuses most requests.
+    /// Whether the data directory is new, and this node still waits for the cluster's data. It then rejects most requests.
     loading: bool,
-    /// Whether a commit failed. The node then refuses writes until it is restarted.
+    /// Whether a commit failed. The node then rejects writes until it is restarted.
     read_only: bool,
     /// Damaged data on this node that is not repaired yet; `null` if none is known.
     #[schema(required)]
@@ -97,9 +97,9 @@ struct StatusView {
     /// The progress of draining this node; `null` if it is not being drained.
     #[schema(required)]
     draining: Option<DrainView>,
-    /// Node ids that the configuration lists as removed. This node refuses their writes.
+    /// Node ids that the configuration lists as removed. This node rejects their writes.
     removed: Vec<u32>,
-    /// Whether this node refuses all writes, because the other nodes have removed it.
+    /// Whether this node rejects all writes, because the other nodes have removed it.
     is_removed: bool,
     /// Nodes that sent writes since this node started, but are not in the configured list; at most 16.
     unknown_members: Vec<UnknownMemberView>,
@@ -207,10 +207,10 @@ struct ReceivedOpsView {
 #[derive(Serialize, ToSchema)]
 #[schema(as = Peer)]
 struct PeerView {
-    /// The peer's id; `null` until the peer has told it.
+    /// The peer's id; `null` until the peer has reported it.
     #[schema(required)]
     node: Option<u32>,
-    /// The version of the peer's program; `null` until the peer has told it.
+    /// The version of the peer's binary; `null` until the peer has reported it.
     #[schema(required)]
     version: Option<String>,
     /// `null` until this node has heard from the peer.
@@ -239,16 +239,16 @@ impl From<Protocol> for ProtocolView {
 #[schema(as = Way)]
 pub(super) struct ReachabilityView {
     address: String,
-    /// Since when the peer does not answer; `null` while it does.
+    /// Since when the peer is unreachable; `null` while it is reachable.
     #[schema(required, format = DateTime)]
     pub(super) away_since: Option<String>,
-    /// Why the peer does not answer or can't get the ops that it lacks, in a sentence; `null` if all is well.
+    /// Why the peer is unreachable or can't get the ops that it lacks, in a sentence; `null` if all is well.
     #[schema(required)]
     why: Option<String>,
-    /// When the peer last answered or sent something.
+    /// When the peer last responded or sent something.
     #[schema(required, format = DateTime)]
     heard: Option<String>,
-    /// Whether the peer has all ops that are visible on this node; `null` until the peer has told it.
+    /// Whether the peer has all ops that are visible on this node; `null` until the peer has reported it.
     #[schema(required)]
     pub(super) up_to_date: Option<bool>,
     /// The number of ops in this node's log that the peer lacks.
@@ -270,7 +270,7 @@ refusals!(StatusRefusals: query::NONE_KNOWN, problem::OF_STORE);
 /// The node asks no other node for this.
 #[utoipa::path(
     get, path = "/status", operation_id = "status", tag = "node",
-    responses((status = 200, description = "The view", body = StatusView), StatusRefusals),
+    responses((status = 200, description = "The node's status", body = StatusView), StatusRefusals),
 )]
 pub(super) async fn status(State(state): SharedClusterState, request: Request) -> Result<Response, Problem> {
     let [] = query::params(request.uri().query(), [])?;

@@ -18,12 +18,12 @@ pub(super) struct UsageView {
     measured: String,
     /// The HTTP requests for keys and the Redis commands since the node's start.
     requests: u64,
-    /// The resident memory of the process; `null` if the system does not tell it.
+    /// The resident memory of the process; `null` if the system does not report it.
     #[schema(required)]
     memory_bytes: Option<u64>,
-    /// The memory that the node plans with.
+    /// The memory that the node is configured for.
     max_memory_bytes: u64,
-    /// The free space of the data directory's disk; `null` if the system does not tell it.
+    /// The free space of the data directory's disk; `null` if the system does not report it.
     #[schema(required)]
     free_disk_bytes: Option<u64>,
 }

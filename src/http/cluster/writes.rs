@@ -29,7 +29,7 @@ const MAX_KEYS: usize = 100;
 #[schema(as = Receipt)]
 struct WriteView {
     dot: String,
-    /// The node that accepted the write, or 4294967295 for a write that the consensus group has ordered.
+    /// The node that accepted the write, or 4294967295 for a write that the Raft group has ordered.
     node: u32,
     /// This, `trace_id`, `keys` and `messages` are known only while this node's log contains the write.
     #[schema(required, format = DateTime)]
@@ -38,7 +38,7 @@ struct WriteView {
     trace_id: Option<String>,
     keys: Vec<String>,
     keys_left_out: usize,
-    /// How many messages the write publishes.
+    /// How many pub/sub messages the write publishes.
     messages: usize,
     nodes: Vec<WriteNodeView>,
 }
@@ -69,7 +69,7 @@ struct WriteNodeView {
 #[derive(Serialize, ToSchema)]
 #[schema(as = Blocked)]
 struct BlockedView {
-    /// `away`: the node can't be reached from here. `behind`: it gets other writes first. `waits`: it holds back writes
+    /// `away`: the node is unreachable from here. `behind`: it gets other writes first. `waits`: it holds back writes
     /// that wait for others. `unknown`.
     kind: &'static str,
     #[schema(required, format = DateTime)]
@@ -84,7 +84,7 @@ refusals!(Refusals: query::NONE_KNOWN, problem::OF_STORE, &[Kind::BadDot, Kind::
 
 /// Show which nodes have a write
 ///
-/// The answer shows since when a node has it, or why the node lacks it. This node asks all peers for up to a second.
+/// The response shows since when a node has it, or why the node lacks it. This node asks all peers for up to a second.
 #[utoipa::path(
     get, path = "/writes/{dot}", operation_id = "receipt", tag = "cluster",
     params(DotInPath),
@@ -209,11 +209,11 @@ fn blocked(view: &View, link: &LinkView, receipt: Option<&WriteReceipt>, why: Op
         (Some(since), _) => BlockedView {
             kind: "away",
             since: Some(time(since)),
-            detail: format!("it can't be reached from this node: {}", why.as_deref().unwrap_or("it does not answer")),
+            detail: format!("it is unreachable from this node: {}", why.as_deref().unwrap_or("it does not respond")),
             ..waiting(None, "")
         },
-        (None, Some(receipt)) => waiting(Some(receipt), why.as_deref().unwrap_or("it is on its way")),
-        (None, None) => BlockedView { kind: "unknown", ..waiting(None, "that node has not said what it has") },
+        (None, Some(receipt)) => waiting(Some(receipt), why.as_deref().unwrap_or("it is in transit")),
+        (None, None) => BlockedView { kind: "unknown", ..waiting(None, "that node has not reported its progress") },
     };
     BlockedView { ops_before, ..answer }
 }

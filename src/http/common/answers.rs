@@ -60,7 +60,7 @@ impl AnswerMemory {
         // The body is complete, so this neither waits nor copies.
         let body = to_bytes(body, usize::MAX).await;
         let body =
-            body.map_err(|_| Problem::new(Kind::Internal, "the answer could not be made; nothing was changed"))?;
+            body.map_err(|_| Problem::new(Kind::Internal, "the response could not be built; nothing was changed"))?;
         Ok(Response::from_parts(head, Body::from(self.hold(body)?)))
     }
 
@@ -115,7 +115,7 @@ impl AnswerMemory {
 
     fn full(&self) -> Problem {
         let limit = self.budget.limit();
-        let detail = format!("answers that clients have not read yet have reached their limit of {limit} bytes");
+        let detail = format!("responses that clients have not read yet have reached their limit of {limit} bytes");
         self.refusal(detail).with("limit", limit).set_by("CAUSEWAY_MAX_ANSWERS_BYTES")
     }
 

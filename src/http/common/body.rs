@@ -207,7 +207,7 @@ async fn collect<'a>(options: &'a HttpOptions, body: Body, limit: BodyLimit<'_>)
                 continue;
             }
         };
-        let frame = frame.map_err(|_| Problem::new(Kind::BadBody, "the body could not be read to its end"))?;
+        let frame = frame.map_err(|_| Problem::new(Kind::BadBody, "the body could not be read completely"))?;
         if held.counted() + frame.len() > limit.bytes() {
             return Err(limit.exceeded());
         }

@@ -111,7 +111,7 @@ fn is_below(name: &str, ending: &str) -> bool {
 fn wrong_host(host: &str) -> Problem {
     let host = shown(host);
     let detail = format!(
-        "this node does not answer to the name '{host}', as a protection against DNS rebinding; to allow the name, \
+        "this node does not accept the host name '{host}', as a protection against DNS rebinding; to allow the name, \
          add it to CAUSEWAY_HOSTS"
     );
     Problem::new(Kind::WrongHost, detail).with("host", host)

@@ -53,7 +53,7 @@ impl HttpMetrics {
     pub fn register(registry: &Registry) -> Self {
         let requests = Opts::new(
             "causeway_http_request_duration_seconds",
-            "How long the client API took to answer, by route, method and class of status.",
+            "How long the client API took to respond, by route, method and status class.",
         );
         let shared = RequestMetrics::register(registry);
         // Creates these series now, so that scrapes show 0 before the first rejection.

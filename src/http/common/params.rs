@@ -19,15 +19,15 @@ macro_rules! parameters {
     };
 }
 
-const CONTEXT: &str = "What the client has seen: the context of its last answer, from whichever node. This node answers \
+const CONTEXT: &str = "What the client has seen: the context of its last response, from any node. This node responds \
     from a state that includes it.";
 const PREFER: &str = "`wait=SECONDS`: how long to wait for that state, and for acknowledgements (default 2, at most \
     30; fractions are allowed). Other preferences are ignored.";
 pub(crate) struct SessionHeaders;
 parameters!(SessionHeaders, context_header(CONTEXT), optional(Header, "Prefer", PREFER, text().examples(["wait=0.5"])),);
 
-const BACKUP_HORIZON: &str = "Only from a follower whose archive has a whole backup: the time up to which it has the \
-    writes on its disk, in milliseconds since 1970. The nodes show it as the progress of the continuous backup.";
+const BACKUP_HORIZON: &str = "Only from a backup agent whose archive has a complete backup: the time up to which it \
+    has the writes on its disk, in milliseconds since 1970. The nodes show it as the progress of the continuous backup.";
 pub(crate) struct ArchiveHeaders;
 parameters!(
     ArchiveHeaders,
@@ -52,10 +52,10 @@ fn context_header(description: &str) -> Parameter {
 pub(crate) struct IfNoneMatch;
 parameters!(
     IfNoneMatch,
-    optional(Header, "If-None-Match", "The answer is `304` if its body has one of these `ETag`s.", text())
+    optional(Header, "If-None-Match", "The response is `304` if its body has one of these `ETag`s.", text())
 );
 
-const ACKS: &str = "How many of the configured nodes must have it on disk before the answer; default 1.";
+const ACKS: &str = "How many of the configured nodes must have it on disk before the response; default 1.";
 pub(crate) struct Acks;
 parameters!(Acks, optional(Query, "acks", ACKS, bounded("Acks")));
 
@@ -85,7 +85,7 @@ pub(crate) struct GroupsOfStream;
 parameters!(
     GroupsOfStream,
     required(Query, "key", "The key of the stream", text().min_length(Some(1)).examples(["jobs"])),
-    optional(Query, "limit", "The most groups in the answer; default 100.", bounded("PageLimit")),
+    optional(Query, "limit", "The most groups in the response; default 100.", bounded("PageLimit")),
 );
 
 const COLLECTION_TYPE: &str = "Which collection to read if concurrent writes left several; default: the newest one";
@@ -106,7 +106,10 @@ parameters!(
 );
 
 pub(crate) struct WithHistory;
-parameters!(WithHistory, optional(Query, "history", "`true`: also what has ended", one_of(["false", "true"])));
+parameters!(
+    WithHistory,
+    optional(Query, "history", "`true`: also the findings that have ended", one_of(["false", "true"]))
+);
 
 const REPLACES: &str = "`held`: all that this node holds for these keys; the default without `Causal-Context`. \
     `seen`: only what the client has seen; needs `Causal-Context`, and is then the default";
@@ -119,7 +122,8 @@ parameters!(
     optional(Query, "ttl", "The value expires after so many seconds; by default, never.", bounded("Ttl"))
 );
 
-const BASE64_VALUES: &str = "`base64`: the answer is JSON, and has all values in base64, whether they are text or not.";
+const BASE64_VALUES: &str =
+    "`base64`: the response is JSON, and has all values in base64, whether they are text or not.";
 pub(crate) struct Base64Values;
 parameters!(Base64Values, optional(Query, "values", BASE64_VALUES, one_of(["base64"])));
 
@@ -137,13 +141,13 @@ pub(crate) struct KeyInPath;
 parameters!(KeyInPath, required(Path, "key", KEY_IN_PATH, text().min_length(Some(1)).examples(["greeting"])));
 
 pub(crate) struct DotInPath;
-parameters!(DotInPath, required(Path, "dot", "The write's name, as `PATCH /set` answered it.", bounded("Dot")));
+parameters!(DotInPath, required(Path, "dot", "The write's id (its dot), as `PATCH /set` returned it.", bounded("Dot")));
 
 const IDEMPOTENCY_KEY: &str = "A name for this write. A repeated request with the same name writes nothing.";
 pub(crate) struct IdempotencyKey;
 parameters!(IdempotencyKey, optional(Header, "Idempotency-Key", IDEMPOTENCY_KEY, bounded("IdempotencyKey")));
 
-const AFTER_EVENT: &str = "The `id` of the last event that came; `0` for the first op of the log.";
+const AFTER_EVENT: &str = "The `id` of the last event that the client received; `0` for the first op of the log.";
 pub(crate) struct Cursors;
 parameters!(
     Cursors,

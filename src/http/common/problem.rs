@@ -211,7 +211,7 @@ impl From<SubmitError> for Problem {
             SubmitError::Overloaded(_) => Self::new(Kind::Overloaded, detail).set_by("CAUSEWAY_MAX_WAITING"),
             SubmitError::ReadPoolFull(full) => full.into(),
             SubmitError::Stopping => {
-                Self::new(Kind::Stopping, "this node is stopping; whether the write was still made is unknown")
+                Self::new(Kind::Stopping, "this node is stopping; the outcome of the write is unknown")
             }
             SubmitError::Refused(WriteError::KeyReused { dot }) => {
                 Self::new(Kind::IdempotencyKeyReused, detail).with("dot", dot.to_string())
@@ -266,11 +266,11 @@ impl From<ContextNotReached> for Problem {
     fn from(error: ContextNotReached) -> Self {
         let lost = error.lacking.iter().filter(|lacking| !lacking.obtainable).count();
         let detail = match lost {
-            0 => "this node still lacks writes that the context includes; try again, or omit the context to get an answer at once"
+            0 => "this node still lacks writes that the context includes; try again, or omit the context to get an immediate response"
                 .to_owned(),
             _ => format!(
                 "no node can supply the ops of {lost} of these origins any more; read without the context and continue \
-                 with the context of that answer"
+                 with the context of that response"
             ),
         };
         let lacking = error.lacking.iter().map(|lacking| {

@@ -196,7 +196,7 @@ impl<H: Unpin> Stream for EventBody<H> {
             Some(StreamEnd::TooSlow) => closed("too-slow"),
             Some(StreamEnd::Stopping) => closed("stopping"),
             Some(StreamEnd::Gone) => None,
-            Some(StreamEnd::Failed) | None => Some(Err(io::Error::other("the stream can't go on"))),
+            Some(StreamEnd::Failed) | None => Some(Err(io::Error::other("the stream can't continue"))),
         })
     }
 }

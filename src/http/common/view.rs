@@ -27,7 +27,7 @@ use super::values::collection_type;
 pub enum Resolve {
     /// The sibling that reached this node last.
     Arrival,
-    /// The sibling with the latest clock reading. It is the same on every node.
+    /// The sibling with the latest timestamp. It is the same on every node.
     Newest,
     /// All siblings.
     All,
@@ -63,7 +63,7 @@ impl Resolve {
     }
 }
 
-/// The siblings of a key. The one that a plain answer shows comes first.
+/// The siblings of a key. The one that a plain read shows comes first.
 #[derive(Serialize, ToSchema)]
 pub(crate) struct KeySiblings<'a> {
     #[schema(value_type = String)]
@@ -122,7 +122,7 @@ struct SiblingView {
     #[serde(flatten)]
     #[schema(inline)]
     details: ValueDetails,
-    /// Whether the value is a HyperLogLog, which the Redis port unites with concurrent ones; missing if it is not.
+    /// Whether the value is a HyperLogLog, which the Redis port merges with concurrent ones; missing if it is not.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     hyperloglog: bool,
     /// The count of a HyperLogLog.
@@ -134,7 +134,7 @@ struct SiblingView {
     redis: bool,
     /// The id of the write.
     dot: String,
-    /// The node that accepted the write, or 4294967295 for a write that the consensus group has ordered.
+    /// The node that accepted the write, or 4294967295 for a write that the Raft group has ordered.
     node: u32,
     #[schema(format = DateTime)]
     written_at: String,
@@ -197,7 +197,7 @@ pub(crate) struct ValueDetails {
     /// Whether the value is a stream, as a map of ids to arrays of fields and values in MessagePack; missing if it is not.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     stream: bool,
-    /// Whether the collection is too large for an answer; missing if it is not. `base64` is then empty: use `/elements`.
+    /// Whether the collection is too large for a response; missing if it is not. `base64` is then empty: use `/elements`.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     too_large: bool,
 }

@@ -50,9 +50,9 @@ refusals!(Refusals: query::REFUSALS, session::REFUSALS, write::REFUSALS, problem
 
 /// Delete the keys with a prefix
 ///
-/// One request deletes as many keys as one write may have. Repeat it while `more` is true. `Idempotency-Key` is refused. A request
-/// applies to one Redis database: the one that `database` or the prefix names, or else database 0.
-/// With `database`, a prefix that no key of that database can have is refused: the keys of database 2 begin with `db2/`.
+/// One request deletes as many keys as one write may have. Repeat it while `more` is true. `Idempotency-Key` is rejected. A
+/// request applies to one Redis database: the one that `database` or the prefix names, or else database 0. With `database`, a
+/// prefix that no key of that database can have is rejected: the keys of database 2 begin with `db2/`.
 #[utoipa::path(
     delete, path = "/keys", operation_id = "delete_prefix", tag = "data",
     params(
@@ -82,8 +82,8 @@ refusals!(Refusals: query::REFUSALS, session::REFUSALS, write::REFUSALS, problem
 pub(super) async fn delete_prefix(State(state): SharedDataState, request: Request) -> Result<Response, Problem> {
     let mut write = WriteRequest::of(&state, request.headers())?;
     if write.idempotency_key.is_some() {
-        let detail = "a delete of a prefix takes no Idempotency-Key, because each repeat deletes other keys; \
-            pass a Causal-Context, so that a repeat spares later writes";
+        let detail = "a delete of a prefix takes no Idempotency-Key, because each repeat deletes other keys; pass a \
+            Causal-Context, so that a repeat does not delete later writes";
         return Err(Problem::new(Kind::NotSupported, detail).with("header", "Idempotency-Key"));
     }
     let [prefix, database, replaces, acks] =

@@ -25,7 +25,7 @@ refusals!(GetRefusals: query::REFUSALS, session::REFUSALS, problem::OF_STORE, &[
 
 /// Read the key in the path
 ///
-/// The answer is that of `GET /read`.
+/// The response is that of `GET /read`.
 #[utoipa::path(
     get, path = "/keys/{key}", operation_id = "get_key", tag = "data",
     params(

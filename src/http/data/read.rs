@@ -37,7 +37,7 @@ refusals!(
 
 /// Read one key
 ///
-/// The answer is the value's bytes and nothing else, or all siblings as JSON.
+/// The response is the value's bytes and nothing else, or all siblings as JSON.
 #[utoipa::path(
     get, path = "/read", operation_id = "read", tag = "data",
     params(
@@ -191,7 +191,7 @@ struct KeyRead<'a> {
     context: &'a str,
 }
 
-/// All siblings of a key, and the causal context of the answer.
+/// All siblings of a key, and the causal context of the response.
 #[derive(Serialize, ToSchema)]
 #[schema(as = OneKey)]
 struct AllSiblings<'a> {

@@ -43,7 +43,7 @@ struct ReadManyAnswer<'a> {
     #[schema(value_type = Vec<KeySiblings>)]
     keys: Option<Vec<KeySiblings<'a>>>,
     context: &'a str,
-    /// Keys that did not fit into the answer.
+    /// Keys that did not fit into the response.
     #[serde(skip_serializing_if = "<[_]>::is_empty")]
     #[schema(value_type = Vec<String>)]
     left_out: &'a [Key],
@@ -57,7 +57,7 @@ refusals!(
 
 /// Read many keys
 ///
-/// The answer shows all of them as of one instant.
+/// The response shows all of them as of one instant.
 #[utoipa::path(
     post, path = "/read", operation_id = "read_many", tag = "data",
     params(
@@ -69,7 +69,7 @@ refusals!(
     responses(
         (
             status = 200,
-            description = "One value a key, or with `resolve=all` all siblings of each",
+            description = "One value per key, or with `resolve=all` all siblings of each",
             headers(("Causal-Context" = String, description = "The causal context to send with the next request")),
             body = ReadManyAnswer, content_type = "application/json",
         ),

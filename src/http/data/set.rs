@@ -17,9 +17,9 @@ refusals!(
     "Accept-Patch" on Kind::UnsupportedContentType
 );
 
-/// Write, delete, touch and add to keys, all or nothing
+/// Write, delete, touch and add to keys, atomically
 ///
-/// All entries become visible together. `If-Match`, `If-None-Match` and `If-Unmodified-Since` are refused.
+/// All entries become visible together. `If-Match`, `If-None-Match` and `If-Unmodified-Since` are rejected.
 #[utoipa::path(
     patch, path = "/set", operation_id = "set", tag = "data",
     params(ReplacesParam, IdempotencyKey, Acks, SessionHeaders),

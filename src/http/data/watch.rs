@@ -137,10 +137,9 @@ struct WatchStart {
 }
 
 fn gone() -> Problem {
-    let detail = "the cursor does not match this node's log: it is from another node, or its op was trimmed, or \
-                  this node has since had a state transfer or a restored or wiped volume; \
-                  watch without a cursor, and read \
-                  what there is with the context of the event 'start'";
+    let detail = "the cursor does not match this node's log: it is from another node, or its op was trimmed, or this \
+                  node has since had a state transfer or a restored or wiped volume; watch without a cursor, and read \
+                  the current keys with the context of the event 'start'";
     Problem::new(Kind::CursorGone, detail)
 }
 

@@ -207,7 +207,7 @@ pub(super) struct WriteAnswer<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Vec<String>)]
     missing: Option<&'a [Key]>,
-    /// A sentence for people; only if the write has a key of a database with the majority setting.
+    /// A sentence for people; only if the write has a key of a database that requires a quorum.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = String)]
     warning: Option<&'static str>,

@@ -68,7 +68,7 @@ fn set_request(limits: &HttpLimits) -> Value {
     json!({
         "type": "object",
         "description": format!(
-            "What to write, all or nothing. All fields together have 1 to {entries} keys, each only once. A key has at \
+            "What to write, atomically. All fields together have 1 to {entries} keys, each only once. A key has at \
              most {key_bytes} bytes, a value at most {value_bytes}."
         ),
         "minProperties": 1,

@@ -36,22 +36,22 @@ use crate::common::{query, refusals, routes};
 use crate::data::{delete_prefix, elements, groups, key, keys, read, read_many, set, watch};
 
 /// The description of the whole API.
-const ABOUT: &str = "A replicated key-value store: causal, always writable, with siblings for writes that did not know \
-    of each other. Every node answers every call from what it holds itself.\n\n\
-    Every refusal but the `404` of a missing key is a problem (RFC 9457) whose `type` is stable. A path that is not here \
-    is `404` (`/problems/not-found`); a method that a path does not take is `405` (`/problems/method-not-allowed`) \
-    with `Allow`. `HEAD` works wherever `GET` does. A request that is not valid HTTP gets a bare `400` or `431`, and the connection is closed.\n\n\
-    Limits are those of this node's settings. Where a length is limited it counts bytes of UTF-8; `maxLength`, which \
-    counts characters, is then only an upper bound. Answers may gain fields.";
+const ABOUT: &str = "A leaderless, causally consistent key-value store that stays writable in network partitions. Concurrent writes are kept as \
+    siblings. Every node serves every request from its own data.\n\n\
+    Every error response except the `404` of a missing key is a problem (RFC 9457) whose `type` is stable. A path that is not here is `404` \
+    (`/problems/not-found`); a method that a path does not take is `405` (`/problems/method-not-allowed`) with `Allow`. `HEAD` works wherever \
+    `GET` does. A request that is not valid HTTP gets a bare `400` or `431`, and the connection is closed.\n\n\
+    Limits are those of this node's settings. Where a length is limited it counts bytes of UTF-8; `maxLength`, which counts characters, is then \
+    only an upper bound. Responses may gain fields.";
 
 #[derive(OpenApi)]
 #[openapi(
     info(title = "Causeway", description = ABOUT),
-    servers((url = "/", description = "The node that gave this document")),
+    servers((url = "/", description = "The node that served this document")),
     tags(
         (name = "data", description = "Keys and their values"),
         (name = "node", description = "This node's view of itself and its peers"),
-        (name = "cluster", description = "All nodes, and where writes are, as this node knows"),
+        (name = "cluster", description = "This node's view of all nodes and of replication"),
         (name = "document", description = "This document"),
     ),
     paths(
@@ -127,7 +127,7 @@ fn whole(bounds: Map<String, Value>) -> Value {
     components["securitySchemes"] = json!({"token": {
         "type": "http",
         "scheme": "bearer",
-        "description": "Needed where the node has a file with tokens",
+        "description": "Required if the node has a tokens file",
     }});
     document["security"] = json!([{}, {"token": []}]);
     generators::widen(&mut document);
@@ -165,7 +165,7 @@ fn complete(operation: &mut Value) {
         if answer["headers"].get("Causal-Context").is_some() {
             if reads {
                 answer["headers"]["Causeway-Catching-Up"] = json!({
-                    "description": "Present while the node catches up after its start, or receives a state transfer; the answer may lack older writes",
+                    "description": "Present while the node catches up after its start, or receives a state transfer; the response may lack older writes",
                     "schema": {"type": "string", "const": "1"},
                 });
             }
@@ -189,7 +189,7 @@ fn links() -> Value {
     let to = |call: &str| {
         json!({
             "operationId": call,
-            "description": "Continues the session: the answer includes all that the client has seen",
+            "description": "Continues the causal session: the response includes all that the client has seen",
             "parameters": {"Causal-Context": "$response.header.Causal-Context"},
         })
     };

@@ -24,7 +24,7 @@ impl ListenerMetrics {
         const UNIQUE: &str = "these are valid, and each listener of a registry has a name of its own";
         let opts = |name, help| opts!(name, help).const_label("listener", listener);
         let open = opts("causeway_connections", "Open connections.");
-        let refused = opts("causeway_connections_refused_total", "Connections refused at CAUSEWAY_MAX_CONNECTIONS.");
+        let refused = opts("causeway_connections_refused_total", "Connections rejected at CAUSEWAY_MAX_CONNECTIONS.");
         let tls_failures = opts("causeway_tls_failures_total", "Failed TLS handshakes.");
         Self {
             open: register_int_gauge_with_registry!(open, registry).expect(UNIQUE),

@@ -50,7 +50,7 @@ impl PeerGuard {
     pub fn new(keys: SharedKeyring, boot: u64, registry: &Registry) -> Self {
         let refusals = register_int_counter_vec_with_registry!(
             "causeway_peer_refusals_total",
-            "Requests of peers refused because they lack a valid signature, by reason.",
+            "Peer requests rejected because they lack a valid signature, by reason.",
             &["reason"],
             registry
         );
@@ -108,7 +108,7 @@ impl PeerGuard {
         }
         let unknown = || "an unidentified peer".to_owned();
         let who = from.map_or_else(unknown, |from| format!("a sender that claims to be node {from}"));
-        tracing::warn!(from, reason = why.reason(), "refusing a request from {who}: {why}");
+        tracing::warn!(from, reason = why.reason(), "rejecting a request from {who}: {why}");
     }
 }
 

@@ -78,7 +78,7 @@ impl fmt::Display for Role {
             Self::Tokens => "the tokens of clients",
             Self::Certificate => "this node's certificate",
             Self::Key => "the key of this node's certificate",
-            Self::Authorities => "the authorities that this node trusts",
+            Self::Authorities => "the CA certificates that this node trusts",
         })
     }
 }
@@ -325,7 +325,7 @@ fn log_keys(what: &str, keyring: &Keyring) {
     if keyring.accepts_unsigned {
         tracing::warn!(
             "the file with the cluster's secrets has a line 'none': until you remove it, this node accepts unsigned \
-             requests from anybody who can reach its peer port"
+             requests from anyone who can reach its peer port"
         );
     }
 }

@@ -57,7 +57,7 @@ const PUSH_TIMEOUT: Duration = Duration::from_millis(500);
 pub enum CacheFull {
     #[error("the caches are over their limit, and eviction does not keep up (CAUSEWAY_REDIS_CACHE_MAX_BYTES)")]
     OverLimit,
-    #[error("the disk of a node has no room for caches above its reserve (CAUSEWAY_MIN_FREE_BYTES)")]
+    #[error("the disk of a node has no space for caches above its reserve (CAUSEWAY_MIN_FREE_BYTES)")]
     NearReserve,
 }
 

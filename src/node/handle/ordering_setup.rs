@@ -94,7 +94,7 @@ impl NodeHandle {
         let journal = self.disk().journal();
         let was_ordered = journal.retire()?;
         if !self.check_setting(&journal, has_setting)? && was_ordered {
-            tracing::info!("this node has no ordered databases any more, and has left their group");
+            tracing::info!("this node has no ordered databases any more, and has left their Raft group");
         }
         Ok(())
     }

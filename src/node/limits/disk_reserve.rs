@@ -32,7 +32,7 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The write would use the disk reserve; there may be more space later. Nothing changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("too little room on the disk: {free} bytes are free, and {min_free} have to stay free")]
+#[error("insufficient disk space: {free} bytes are free, and {min_free} must stay free")]
 pub struct DiskReserveReached {
     /// The free bytes of the disk, less the bytes of accepted writes that are not on the disk yet.
     pub free: u64,

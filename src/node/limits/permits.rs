@@ -35,7 +35,7 @@ pub struct AdmissionLimit {
 
 /// The admission limit is reached; try again later. Nothing changed.
 #[derive(Debug, thiserror::Error)]
-#[error("too much is waiting for the disk: {requests} requests with {bytes} bytes, including this one")]
+#[error("too many writes are waiting for the disk: {requests} requests with {bytes} bytes, including this one")]
 pub struct Overloaded {
     pub requests: usize,
     pub bytes: usize,

@@ -62,7 +62,7 @@ impl KeyWarnings {
             tracing::warn!(
                 count,
                 database = database_of(key),
-                "consumers at this node and at a peer got the same element: see the finding 'double-pops'"
+                "duplicate delivery: consumers at this node and at a peer got the same element; see the finding 'double-pops'"
             );
         }
     }
@@ -87,7 +87,10 @@ impl KeyWarnings {
                 self.writes_without_quorum.lines.reset();
             }
             if let Some(count) = self.writes_without_quorum.add() {
-                tracing::info!(count, "this node has written apart: the writes merge when it has a primary again");
+                tracing::info!(
+                    count,
+                    "this node has written without a quorum: the writes merge when it has a primary again"
+                );
             }
             return;
         }
@@ -96,12 +99,14 @@ impl KeyWarnings {
         let other_writer = visible.concurrent_with.map(|dot| dot.origin.node);
         if op.dot.origin.node == NodeId::GROUP && other_writer == Some(NodeId::GROUP) {
             let keys = op.entries.iter().map(|entry| &entry.key);
-            self.concurrent_write("two primaries have written, each with a majority", keys);
+            self.concurrent_write("two primaries have written, each with a quorum", keys);
         }
         let overlap = self.without_quorum.lock().compare(op, &view.ancestry);
         match overlap {
             Overlap::None => {}
-            Overlap::Merged(count) => tracing::info!(count, "the writes that this node ran apart have merged"),
+            Overlap::Merged(count) => {
+                tracing::info!(count, "the writes that this node accepted without a quorum have merged")
+            }
             Overlap::Keys(keys) => self.concurrent_write("both sides of a partition have written the same keys", keys),
             Overlap::Unknown => self.observer.incident(NodeIncident::UnknownOverlap),
         }

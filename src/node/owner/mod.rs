@@ -225,7 +225,7 @@ impl Owner {
                         self.record_stored_identity()
                     }
                     WorkOutcome::Identity(Err(error)) => {
-                        tracing::warn!(%error, "can't store what the peers have told; the node goes on trying");
+                        tracing::warn!(%error, "can't store what the peers have reported; the node keeps trying");
                     }
                 }
             }

@@ -47,8 +47,8 @@ impl CatchUp {
 /// A new node can't catch up, because `peer` responds to its requests but pushes no ops to it.
 #[derive(Clone, Copy, Debug, thiserror::Error)]
 #[error(
-    "this node is new and can't catch up, because node {peer} answers but sends nothing: add this node to CAUSEWAY_PEERS \
-     of the other nodes and restart them, or let them reach its port"
+    "this node is new and can't catch up, because node {peer} responds but sends nothing: add this node to \
+     CAUSEWAY_PEERS of the other nodes and restart them, or let them reach its port"
 )]
 pub struct StalledJoin {
     pub(crate) peer: NodeId,
@@ -113,7 +113,7 @@ impl CatchUpTracker {
             CatchUp::UnderWay => tracing::info!("this node is catching up with its peers"),
             CatchUp::Stalled(peer) if before.is_new => tracing::warn!("{}", StalledJoin { peer }),
             CatchUp::Stalled(peer) => {
-                tracing::warn!("this node can't catch up: node {peer} answers, but sends nothing")
+                tracing::warn!("this node can't catch up: node {peer} responds, but sends nothing")
             }
             CatchUp::Partitioned => tracing::info!("this node waits for its peers, and serves clients meanwhile"),
             CatchUp::Done => tracing::info!(after_ms = now.0, "this node has caught up with its peers"),

@@ -8,7 +8,7 @@ use causeway_protocol::replica::{AgreedRemovals, LinkId};
 
 /// This node is removed from its cluster. It accepts no writes, because no peer would accept them from it. Nothing changed.
 #[derive(Clone, Copy, Debug, thiserror::Error)]
-#[error("this node is REMOVED from its cluster (CAUSEWAY_REMOVED of its peers), and takes no writes: use another node")]
+#[error("this node is REMOVED from its cluster (CAUSEWAY_REMOVED of its peers), and rejects writes: use another node")]
 pub struct NodeRemoved;
 
 pub(crate) struct RemovedNodes {
@@ -36,7 +36,7 @@ impl RemovedNodes {
         }
         log_change(self.stored.has_this_node(), present.has_this_node());
         for node in present.others.difference(&self.stored.others) {
-            tracing::info!("most nodes name node {node} as removed: if it runs again, it leaves the service");
+            tracing::info!("most nodes list node {node} as removed: if it runs again, it rejects writes");
         }
         self.stored.clone_from(present);
         let addresses = present.refusing_peers.iter().filter_map(|link| self.addresses.get(link.0));
@@ -47,9 +47,9 @@ impl RemovedNodes {
 fn log_change(was_removed: bool, is_removed: bool) {
     if is_removed && !was_removed {
         tracing::error!(
-            "this node is REMOVED from its cluster, and takes no writes. Stop it, or see the finding 'removed' to bring it back"
+            "this node is REMOVED from its cluster, and rejects writes. Stop it, or see the finding 'removed' to bring it back"
         );
     } else if was_removed && !is_removed {
-        tracing::info!("this node is not removed any more, and takes writes again");
+        tracing::info!("this node is no longer removed, and accepts writes again");
     }
 }

@@ -105,8 +105,8 @@ fn last_spoken(before: &KnownVersions, addresses: &[String], links: &[LinkView])
 pub fn unreadable_for(link: &LinkView, held: MinProtocol) -> Option<String> {
     let node = link.node.filter(|_| link.protocol.is_some_and(|spoken| spoken.newest < held as u32))?;
     Some(format!(
-        "node {node} runs an older release, which can't read this node's writes: upgrade it. It gets them all then, and \
-         nothing is lost"
+        "node {node} runs an older release, which can't read this node's writes: upgrade it. It then receives all of \
+         them, and nothing is lost"
     ))
 }
 

@@ -79,7 +79,7 @@ impl SymptomRules {
             // Each signature includes a *challenge*, a value that changes when this node restarts. After a restart, each peer signs
             // one request with the old challenge, so the rejection of that request is no fault.
             if reason != RejectReason::OtherChallenge.reason() {
-                let text = format!("requests to the port for peers had no valid signature ({reason})");
+                let text = format!("requests to the peer port had no valid signature ({reason})");
                 record(FindingKind::PeersRefused, &text, count);
             }
         }

@@ -85,7 +85,11 @@ impl NodeCollector {
         let unknown = view.unknown_members.len() as f64;
         let mut gauge = |name, help, value| scrape.gauge(name, help, &[], value);
         gauge("process_start_time_seconds", "Start of this process, as Unix time.", started);
-        gauge("causeway_incarnations", "Most incarnations (starts followed by a write) of any node.", incarnations);
+        gauge(
+            "causeway_incarnations",
+            "Highest number of incarnations (starts followed by a write) of any node.",
+            incarnations,
+        );
         gauge("causeway_read_only", "1 after a failed commit, until a restart.", view.read_only.into());
         gauge("causeway_primary", "1 while this node is the primary.", self.node.roles().is_primary().into());
         let differing = self.inspector.differently_ordered_peers().len() as f64;
@@ -121,7 +125,7 @@ impl NodeCollector {
         for group_state in GroupState::ALL {
             let labels = [("standing", group_state.name())];
             let value = (Some(group_state) == present).into();
-            scrape.gauge("causeway_ordered_standing", "1 for this node's standing in its group.", &labels, value);
+            scrape.gauge("causeway_ordered_standing", "1 for this node's state in its Raft group.", &labels, value);
         }
         let status = status.unwrap_or_default();
         scrape.gauge(
@@ -137,7 +141,7 @@ impl NodeCollector {
             gauge("causeway_ordered_voter", "1 while the member votes.", status.voters.contains(member));
             gauge(
                 "causeway_ordered_lagging",
-                "1 while the member is away, has no primary, or is over a second behind it.",
+                "1 while the member is unreachable, has no primary, or is over a second behind it.",
                 status.lagging.contains(member),
             );
         }
@@ -145,7 +149,7 @@ impl NodeCollector {
             self.node.ordering().writes_without_quorum().map_or(0, |without_quorum| without_quorum.writes);
         scrape.counter(
             "causeway_ordered_apart_writes_total",
-            "Ordered writes run without a majority.",
+            "Ordered writes run without a quorum.",
             &[],
             without_quorum,
         );
@@ -172,7 +176,11 @@ impl NodeCollector {
             gauge("causeway_disk_bytes", "Size of the node's data on disk.", bytes);
         }
         let reserve = self.node.min_free_bytes();
-        gauge("causeway_disk_reserve_bytes", "With less available space, the node refuses writes.", reserve);
+        gauge(
+            "causeway_disk_reserve_bytes",
+            "Disk reserve: with less available space, the node rejects writes.",
+            reserve,
+        );
         if let Some(space) = self.node.disk_space() {
             gauge("causeway_disk_size_bytes", "Size of the data's file system.", space.size);
             gauge("causeway_disk_free_bytes", "Available space on the data's file system.", space.free);
@@ -198,7 +206,7 @@ impl NodeCollector {
         let differing = (report.configured & !report.common).count_ones().into();
         let mut gauge = |name, help, value: u64| scrape.gauge(name, help, &[], value as f64);
         gauge("causeway_redis_cache_bytes", "Size of the keys and values in cache databases.", report.bytes);
-        gauge("causeway_redis_cache_max_bytes", "Limit of that size; lower while the disk is short.", report.max_bytes);
+        gauge("causeway_redis_cache_max_bytes", "Limit of that size; lower while disk space is low.", report.max_bytes);
         gauge("causeway_redis_cache_differing_databases", "Caches that some member has not reported.", differing);
         let mut counter = |name, help, value| scrape.counter(name, help, &[], value);
         counter("causeway_redis_cache_hits_total", "Reads in cache databases that found a key.", report.hits);
@@ -219,7 +227,7 @@ impl NodeCollector {
         gauge("causeway_max_delivery_buffer_ops", "Limit for ops in the delivery buffer.", replica.max_waiting_ops);
         gauge("causeway_max_delivery_buffer_bytes", "Size limit of the delivery buffer.", replica.max_waiting_bytes);
         // [`crate::requests`] registers this metric for other limits. The registry requires the same help text in both places.
-        let help = "Requests refused because the node was overloaded, by limit.";
+        let help = "Requests rejected because the node was overloaded, by limit.";
         scrape.counter("causeway_overload_refusals_total", help, &[("limit", "waiting")], status.refused_requests);
         scrape.counter(
             "causeway_overload_waits_total",
@@ -235,7 +243,7 @@ impl NodeCollector {
         let ops: u64 = lacks.iter().map(OpRange::count).sum();
         let silence = seconds_since(link.heard.unwrap_or(self.metrics.started), now);
         let mut gauge = |name, help, value| scrape.gauge(name, help, labels, value);
-        gauge("causeway_peer_away", "1 while the peer does not answer.", link.unreachable_since.is_some().into());
+        gauge("causeway_peer_away", "1 while the peer is unreachable.", link.unreachable_since.is_some().into());
         gauge("causeway_peer_since_heard_seconds", "Time since the peer's last message, or since the start.", silence);
         gauge("causeway_peer_to_ship_ops", "Ops in this node's log that the peer lacks.", ops as f64);
         if let Ok(Some(bytes)) = self.inspector.op_bytes(&lacks) {
@@ -262,16 +270,20 @@ fn add_counters(status: &NodeStatus, scrape: &mut Scrape) {
     counter("causeway_received_pushes_total", "Received pushes that contained ops.", view.received_pushes);
     counter(
         "causeway_late_messages_total",
-        "Messages of peers that came too late to be delivered.",
+        "Pub/sub messages from peers that arrived too late to be delivered.",
         view.late_messages,
     );
     let duplicates = view.duplicate_deliveries + view.duplicate_stream_deliveries;
     counter(
         "causeway_double_pops_total",
-        "Elements that two nodes have popped, or delivered to a consumer group.",
+        "Duplicate deliveries: elements that two nodes have popped, or delivered to a consumer group.",
         duplicates,
     );
-    counter("causeway_stale_session_writes_total", "Writes to sessions that a delete has beaten.", view.stale_writes);
+    counter(
+        "causeway_stale_session_writes_total",
+        "Writes to sessions that a delete has overridden.",
+        view.stale_writes,
+    );
     counter("causeway_lost_updates_total", "Updates that a concurrent write hides.", view.lost_updates);
     counter(
         "causeway_late_stream_entries_total",
@@ -279,7 +291,7 @@ fn add_counters(status: &NodeStatus, scrape: &mut Scrape) {
         view.late_entries,
     );
     let concurrent = view.two_primaries.as_ref().map_or(0, |counted| counted.writes);
-    counter("causeway_ordered_concurrent_writes_total", "Ordered writes of another side of a partition.", concurrent);
+    counter("causeway_ordered_concurrent_writes_total", "Ordered writes from another side of a partition.", concurrent);
     counter("causeway_state_transfer_sent_keys_total", "Keys that peers accepted in state transfers.", sent_keys);
     counter("causeway_state_transfer_sent_bytes_total", "Bytes that peers accepted in state transfers.", sent_bytes);
     counter("causeway_state_transfer_received_keys_total", "Keys received in state transfers.", received_keys);

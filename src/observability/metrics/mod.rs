@@ -72,7 +72,7 @@ impl PeerMetrics {
         let label = node.map_or_else(|| address.to_owned(), |node| format!("node{node}"));
         let opts = |name, help| Opts::new(name, help).const_label("peer", label.clone());
         let latency = opts("causeway_acknowledgement_latency_seconds", "Time until the peer acknowledged a write.");
-        let pushed_ops = opts("causeway_pushed_ops_total", "Ops in pushes that the peer answered.");
+        let pushed_ops = opts("causeway_pushed_ops_total", "Ops in pushes that the peer responded to.");
         let pushes = opts("causeway_pushes_total", "Attempts to push to the peer, by outcome: ok or an error.type.");
 
         Self {

@@ -23,7 +23,7 @@ pub fn register(registry: &Registry, runtimes: Vec<Handle>) {
 fn add_procfs(scrape: &mut Scrape) {
     let status = usage::status();
     if let Some(bytes) = status.resident_bytes {
-        scrape.gauge("process_resident_memory_bytes", "Memory that is in RAM.", &[], bytes as f64);
+        scrape.gauge("process_resident_memory_bytes", "Resident memory.", &[], bytes as f64);
     }
     if let Some(time) = usage::cpu_time() {
         let seconds = (time.user + time.system).as_secs_f64();

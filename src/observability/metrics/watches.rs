@@ -46,22 +46,22 @@ impl Worker for LimitWorker {
         // may hang before it logs anything.
         let is_stalled = node.health().disk_stall().is_some();
         if is_stalled && !self.was_stalled {
-            tracing::error!("the disk hangs: writes wait until it answers");
+            tracing::error!("the disk is stalled: writes wait until it responds");
         }
         self.was_stalled = is_stalled;
         for (limit, overload) in &mut self.limits {
             let refused = (limit.refused)();
             if refused > overload.refused {
-                let text = format!("requests were refused, because too many {}", limit.what);
+                let text = format!("requests were rejected, because too many {}", limit.what);
                 self.inspector.incidents().record(FindingKind::Overloaded, &text, None, refused - overload.refused);
             }
             match overload.check(refused, Instant::now()) {
-                Some(LimitChange::Began) => tracing::warn!("overloaded: too many {}; some are refused", limit.what),
+                Some(LimitChange::Began) => tracing::warn!("overloaded: too many {}; some are rejected", limit.what),
                 Some(LimitChange::Ended { refused, seconds }) => {
                     let what = limit.what;
                     tracing::info!(
                         refused,
-                        "no longer overloaded: {refused} refusals in {seconds:.0} s because too many {what}"
+                        "no longer overloaded: {refused} rejections in {seconds:.0} s because too many {what}"
                     );
                 }
                 None => {}
@@ -122,7 +122,7 @@ impl DiskReserveWatch {
                     tracing::warn!(
                         free_bytes = free,
                         min_free_bytes = min_free,
-                        "no room for writes: {} MiB of the disk are free, and {} MiB have to stay free; reads and \
+                        "no disk space for writes: {} MiB of the disk are free, and {} MiB must stay free; reads and \
                          deletes still work",
                         free >> 20,
                         min_free >> 20
@@ -132,7 +132,7 @@ impl DiskReserveWatch {
             }
             (Ok(()), Some(last)) if now - last >= RECOVERY_TIME => {
                 self.refused = None;
-                tracing::info!("there is room for writes again");
+                tracing::info!("there is disk space for writes again");
             }
             (Ok(()), _) => {}
         }

@@ -170,7 +170,7 @@ impl Variables<'_> {
             Some((decoded(key).filter(|key| !key.is_empty())?, decoded(value)?))
         };
         let pairs = |list: &str| list.split(',').filter(|item| !item.trim().is_empty()).map(pair).collect();
-        let pairs: Option<Vec<_>> = self.value("OTEL_RESOURCE_ATTRIBUTES", "KEY=VALUE, with commas between", pairs);
+        let pairs: Option<Vec<_>> = self.value("OTEL_RESOURCE_ATTRIBUTES", "KEY=VALUE, separated by commas", pairs);
         let name = self.text("OTEL_SERVICE_NAME").map(|name| ("service.name".to_owned(), name));
         // If a key occurs twice, the later value counts.
         pairs.into_iter().flatten().chain(name).collect()

@@ -67,14 +67,14 @@ impl ExportHealth {
             Ok(()) => {
                 if self.failing.swap(false, Ordering::Relaxed) {
                     let lost = self.lost.swap(0, Ordering::Relaxed);
-                    tracing::info!(lost, "traces get to the collector again; {lost} spans were lost");
+                    tracing::info!(lost, "the trace collector is reachable again; {lost} spans were lost");
                 }
             }
             Err(error) => {
                 self.lost.fetch_add(spans, Ordering::Relaxed);
                 self.all_lost.inc_by(spans);
                 if !self.failing.swap(true, Ordering::Relaxed) {
-                    tracing::warn!(%error, "traces don't get to the collector; nothing else is affected. {REMEDY}");
+                    tracing::warn!(%error, "can't export traces to the collector; nothing else is affected. {REMEDY}");
                 }
             }
         }

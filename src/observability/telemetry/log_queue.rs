@@ -36,7 +36,7 @@ struct UnwrittenLines {
 impl LogQueue {
     /// Starts the thread that writes to `output`. It lasts as long as the process.
     pub fn start(output: impl Write + Send + 'static) -> io::Result<Arc<Self>> {
-        let lost = IntCounter::new("causeway_lost_log_lines_total", "Log lines that standard error did not take.");
+        let lost = IntCounter::new("causeway_lost_log_lines_total", "Log lines that standard error did not accept.");
         let queue = Arc::new(Self { unwritten: Mutex::default(), changed: Condvar::new(), lost: lost.expect(VALID) });
         let writing = queue.clone();
         thread::Builder::new().name(THREAD.to_owned()).spawn(move || writing.keep_writing(output))?;
@@ -95,7 +95,7 @@ impl LogQueue {
             }
             let lost = self.lost.get() - reported;
             if lost > 0 && !has_failed {
-                tracing::error!(lost, "{lost} log lines were lost, because standard error did not take them");
+                tracing::error!(lost, "{lost} log lines were lost, because standard error did not accept them");
                 reported += lost;
             }
             self.unwritten.lock().bytes -= lines.iter().map(Vec::len).sum::<usize>();

@@ -81,7 +81,7 @@ impl TelemetryObserver {
             && let Some((error_type, error)) = &attempt.error
         {
             let address = &*attempt.address;
-            tracing::warn!(address, error.type = error_type, error, "the peer at {address} has not answered since this node's start");
+            tracing::warn!(address, error.type = error_type, error, "the peer at {address} has been unreachable since this node's start");
         }
     }
 
@@ -100,7 +100,7 @@ impl TelemetryObserver {
             None => drop(removed.remove(&attempt.link)),
             Some((error_type, message)) if *error_type == REMOVED && removed.insert(attempt.link) => tracing::warn!(
                 address = &*attempt.address,
-                "{message}: it refuses this node's writes. If that is intended, stop this node. Otherwise remove this \
+                "{message}: it rejects this node's writes. If that is intended, stop this node. Otherwise remove this \
                  node's id from the peer's CAUSEWAY_REMOVED"
             ),
             Some(_) => {}
@@ -137,10 +137,10 @@ impl Observer for TelemetryObserver {
                     failure.map_or(("", ""), |failure| (failure.error_type, failure.message.as_str()));
                 let mut known = self.known.lock();
                 if UNREACHABLE.contains(&error_type) && !known.contains(&link) {
-                    tracing::info!(peer, address, error.type = error_type, error, "peer {peer} is away; it may still be starting");
+                    tracing::info!(peer, address, error.type = error_type, error, "peer {peer} is unreachable; it may still be starting");
                 } else {
                     known.insert(link);
-                    tracing::warn!(peer, address, error.type = error_type, error, "peer {peer} is away");
+                    tracing::warn!(peer, address, error.type = error_type, error, "peer {peer} is unreachable");
                 }
             }
             PeerChange::Back { unreachable_ms, lacks } => {
@@ -150,7 +150,7 @@ impl Observer for TelemetryObserver {
                     address,
                     away_ms = unreachable_ms,
                     lacks,
-                    "peer {peer} is back after {seconds:.1} s, lacks {lacks} ops"
+                    "peer {peer} is reachable again after {seconds:.1} s, lacks {lacks} ops"
                 );
             }
         }
@@ -161,15 +161,15 @@ impl Observer for TelemetryObserver {
         match (seen, own) {
             (true, true) => tracing::warn!(
                 twin = node.0,
-                "another running process has the id of this node, {node}: a copy of its data was started, or a second \
-                 node was given that id. The writes of both are kept. Stop one of them; to run it again, give it a new \
-                 id and an empty data directory"
+                "duplicate node id: another running process has the id of this node, {node}. A copy of its data was \
+                 started, or a second node was given that id. The writes of both are kept. Stop one of them; to run it \
+                 again, give it a new id and an empty data directory"
             ),
             (true, false) => tracing::warn!(
                 twin = node.0,
-                "two running processes have the id {node}: stop the duplicate. The writes of both are kept"
+                "duplicate node id: two running processes have the id {node}. Stop one of them. The writes of both are kept"
             ),
-            (false, _) => tracing::info!(twin = node.0, "no two processes have the id {node} any more"),
+            (false, _) => tracing::info!(twin = node.0, "the node id {node} is no longer duplicated"),
         }
     }
 
@@ -206,11 +206,11 @@ impl Observer for TelemetryObserver {
                 ops,
                 bytes = view.waiting_bytes,
                 waits_for,
-                "the delivery buffer is full: {ops} ops wait for dependencies; the node refuses more until some arrive"
+                "the delivery buffer is full: {ops} ops wait for dependencies; the node rejects more until some arrive"
             );
         } else {
             let seconds = since.take().map_or(0.0, |since| since.elapsed().as_secs_f64());
-            tracing::info!(ops, "the delivery buffer has room again after {seconds:.1} s");
+            tracing::info!(ops, "the delivery buffer is no longer full after {seconds:.1} s");
         }
     }
 }

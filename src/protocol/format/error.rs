@@ -13,7 +13,7 @@ pub const UPGRADE_ADVICE: &str = "Nothing is lost: upgrade through each release,
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FormatError {
     /// There are too few bytes for a frame.
-    #[error("{what} is cut short: {bytes} bytes")]
+    #[error("{what} is truncated: {bytes} bytes")]
     Short { what: &'static str, bytes: usize },
     /// The checksum does not match: something was changed or truncated.
     #[error("{what} does not match its checksum")]

@@ -13,7 +13,7 @@ use crate::replica::{Push, PushAnswer};
 use crate::types::{Address, Name, Siblings};
 
 const CHUNK: &str = "chunk of a state";
-const ANSWER: &str = "answer to a chunk";
+const ANSWER: &str = "response to a chunk";
 const VERSION: u8 = 1;
 
 /// One message of a state transfer, with a part of the sender's keys.

@@ -298,7 +298,7 @@ pub enum WriteError {
     #[error("key '{key}' holds a value that is not a counter: delete it first, or add to another key")]
     NotACounter { key: Key },
     #[error(
-        "with the names of all that it replaces, the write is over the limit of {limit} bytes that peers take: split it"
+        "with the dots of the values that it replaces, the write is over the limit of {limit} bytes that peers accept: split it"
     )]
     OpTooLarge {
         /// The key whose change is the largest part of the op.

@@ -143,7 +143,7 @@ pub enum Rejection {
     OtherCluster(ForeignCluster),
     /// The receiver's configuration names the sender as removed. The sender stops serving if the removal [is
     /// agreed](super::members).
-    #[error("node {by} names this node as removed")]
+    #[error("node {by} lists this node as removed")]
     Removed { by: NodeId, is_agreed: bool },
     /// A commit failed on the receiver. It takes no ops until it is restarted.
     #[error("this node is read-only: a commit failed")]

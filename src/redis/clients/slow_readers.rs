@@ -70,8 +70,8 @@ impl SlowReaders {
     pub(crate) fn relieve_pipeline(&self, held: usize, clients: &ClientRegistry) {
         if !self.close_one_for(held, clients) && self.warnings.allows() {
             tracing::warn!(
-                "a Redis client reads no replies, and its pipeline has no more room, so it will be disconnected: send shorter \
-                 pipelines, or raise CAUSEWAY_MAX_ANSWERS_BYTES"
+                "a Redis client reads no replies, and its pipeline has no memory left, so it will be disconnected: send \
+                 shorter pipelines, or raise CAUSEWAY_MAX_ANSWERS_BYTES"
             );
         }
     }

@@ -20,10 +20,10 @@ const NO_SUCH_NAME: CommandError = error(
 const NO_ADDRESS: CommandError = error("No such master with that name: 'primary' needs CAUSEWAY_REDIS_ADVERTISE");
 /// The error of a node that can name no node for the client. On this error, some client libraries try the next Sentinel on their
 /// list, but Lettuce, Jedis and rueidis don't.
-const UNKNOWN: CommandError = coded("IDONTKNOW", "this node knows no serving node for that name");
+const UNKNOWN: CommandError = coded("IDONTKNOW", "this node knows no available node for that name");
 /// The error of a node that serves clients, but knows no primary yet. It will soon know one, so it must not answer [`UNKNOWN`]:
 /// Predis forgets each Sentinel that does.
-const NO_PRIMARY_YET: CommandError = error("there is no primary yet: ask again in a second");
+const NO_PRIMARY_YET: CommandError = error("there is no primary yet: retry in a second");
 
 /// If the command asks for the primary, waits briefly until the node knows its first one. Otherwise, an application
 /// that starts together with the nodes would end with an error.

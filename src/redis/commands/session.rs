@@ -109,7 +109,7 @@ fn warn_of_unchecked_password() {
     static ONCE: Once = Once::new();
     ONCE.call_once(|| {
         warn!(
-            "a Redis client sent a password, but this node checks none and admits everybody: set CAUSEWAY_TOKENS_FILE"
+            "a Redis client sent a password, but this node checks none and accepts all clients: set CAUSEWAY_TOKENS_FILE"
         );
     });
 }

@@ -183,26 +183,26 @@ const OF_NODE: &[CommandSpec] = &[
         .with(&[Alone, WaitsForDisks, NotInScripts]),
 
     command(Messages, "publish", 3, Write, NoKeys, |call| pubsub::publish(call, false))
-        .help("channel message", "Sends a message to the subscribers of all nodes"),
+        .help("channel message", "Publishes a message to the subscribers of all nodes"),
     command(Messages, "spublish", 3, Write, Channel, |call| pubsub::publish(call, true))
-        .help("shardchannel message", "Sends a message to a shard channel"),
+        .help("shardchannel message", "Publishes a message to a shard channel"),
     command(Messages, "subscribe", -2, Read, NoKeys, pubsub::subscribe)
-        .help("channel [channel ...]", "Listens to channels").with(&[ForSentinel])
+        .help("channel [channel ...]", "Subscribes to channels").with(&[ForSentinel])
         .subscribing(Subscription::Begins(Topic::Channel)),
     command(Messages, "psubscribe", -2, Read, NoKeys, pubsub::psubscribe)
-        .help("pattern [pattern ...]", "Listens to the channels that match").with(&[ForSentinel])
+        .help("pattern [pattern ...]", "Subscribes to the channels that match").with(&[ForSentinel])
         .subscribing(Subscription::Begins(Topic::Pattern)),
     command(Messages, "ssubscribe", -2, Read, Channels, pubsub::subscribe)
-        .help("shardchannel [shardchannel ...]", "Listens to shard channels")
+        .help("shardchannel [shardchannel ...]", "Subscribes to shard channels")
         .subscribing(Subscription::Begins(Topic::ShardChannel)),
     command(Messages, "unsubscribe", -1, Keyless, NoKeys, pubsub::unsubscribe)
-        .help("[channel ...]", "Stops listening to channels").with(&[ForSentinel])
+        .help("[channel ...]", "Unsubscribes from channels").with(&[ForSentinel])
         .subscribing(Subscription::Ends(Topic::Channel)),
     command(Messages, "punsubscribe", -1, Keyless, NoKeys, pubsub::unsubscribe)
-        .help("[pattern ...]", "Stops listening to patterns").with(&[ForSentinel])
+        .help("[pattern ...]", "Unsubscribes from patterns").with(&[ForSentinel])
         .subscribing(Subscription::Ends(Topic::Pattern)),
     command(Messages, "sunsubscribe", -1, Keyless, Channels, pubsub::unsubscribe)
-        .help("[shardchannel ...]", "Stops listening to shard channels")
+        .help("[shardchannel ...]", "Unsubscribes from shard channels")
         .subscribing(Subscription::Ends(Topic::ShardChannel)),
     command(Messages, "pubsub", -2, Read, NoKeys, pubsub::pubsub)
         .help("CHANNELS [pattern]|NUMSUB [channel ...]|NUMPAT|SHARDCHANNELS [pattern]|SHARDNUMSUB [channel ...]",

@@ -88,11 +88,11 @@ impl RefusalLog {
         let count = self.counts.with_label_values(&[setting]);
         count.inc();
         let key = database.zip(key.as_deref()).map(|(database, name)| stored_key(database, name));
-        let text = format!("a limit has refused Redis commands ({setting})");
+        let text = format!("a limit has rejected Redis commands ({setting})");
         incidents.record(FindingKind::LimitRefusals, &text, key.as_deref(), 1);
         if self.lines.allows_for(setting) {
             let refusals = count.get();
-            tracing::warn!(command, database, setting, refusals, "a limit refused a Redis command: {}", error.message);
+            tracing::warn!(command, database, setting, refusals, "a limit rejected a Redis command: {}", error.message);
         }
     }
 }

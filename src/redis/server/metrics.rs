@@ -39,7 +39,7 @@ impl RedisMetrics {
         let slow = Opts::new("causeway_redis_slow_scripts_total", "Scripts that had to wait for a long turn.");
         let stopped = Opts::new("causeway_redis_stopped_scripts_total", "Scripts that passed a limit.");
         let refusals =
-            Opts::new("causeway_redis_limit_refusals_total", "Commands of the Redis protocol that a limit refused.");
+            Opts::new("causeway_redis_limit_refusals_total", "Commands of the Redis protocol that a limit rejected.");
         let dropped = Opts::new(
             "causeway_redis_dropped_subscribers_total",
             "Subscribers that were disconnected because they missed messages.",

@@ -31,7 +31,7 @@ impl MissingNames {
         log_once(&self.commands, &command, "missing commands", || {
             tracing::warn!(
                 command,
-                "a Redis client sent a command that this node lacks: docs/redis/overview.md lists its commands"
+                "a Redis client sent a command that this node does not support: docs/redis/overview.md lists the supported commands"
             );
         });
     }
@@ -41,7 +41,7 @@ impl MissingNames {
         let name = if is_shown { String::from_utf8_lossy(name) } else { "NAME".into() };
         log_once(&self.masters, &name, "unknown Sentinel names", || {
             tracing::warn!(
-                "a Sentinel client asked for a name that this node lacks: add {name}=primary to CAUSEWAY_SENTINEL_NAMES"
+                "a Sentinel client asked for an unknown name: add {name}=primary to CAUSEWAY_SENTINEL_NAMES"
             );
         });
     }

@@ -146,7 +146,7 @@ impl ServerState {
         if !reservation.fits() {
             self.options.metrics.shared.refused_bodies.inc();
             let setting = "CAUSEWAY_MAX_BODIES_BYTES";
-            return Err(error::refusal("OOM", format!("there is no room {purpose} ({setting})")).by_limit(setting));
+            return Err(error::refusal("OOM", format!("there is no memory {purpose} ({setting})")).by_limit(setting));
         }
         Ok(reservation)
     }

@@ -118,7 +118,8 @@ pub(super) fn finding(backup: BackupReport) -> Option<Finding> {
             (progress.age_ms, max_age_ms, message)
         }
         None => {
-            let message = "The continuous backup is unknown: no follower has reported one since the nodes started.";
+            let message =
+                "The age of the continuous backup is unknown: no backup agent has reported since the nodes started.";
             (backup.uptime_ms, max_age_ms.min(AGENT_TIMEOUT_MS), message.to_owned())
         }
     };

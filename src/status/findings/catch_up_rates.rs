@@ -69,7 +69,7 @@ impl CatchUpRates {
         measurement.add(counts);
         let [received, written] = measurement.rates?;
         let cause = if written_bytes > node.max_log_bytes() && !node.has_capacity_for_backlogs() {
-            "the disk has no room for the writes that it needs"
+            "the disk has no space for the writes that it needs"
         } else if received < written {
             "its backlog grows"
         } else {

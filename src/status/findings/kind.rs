@@ -50,59 +50,59 @@ macro_rules! kinds {
 
 kinds! {
     Removed "removed" Critical
-        "The node refuses all writes, and gets none."
-        "Stop it. Or start each node that it waits for, with its id in CAUSEWAY_PEERS and not in CAUSEWAY_REMOVED. If such a node is gone for good, remove that one at all nodes."
+        "The node rejects all writes, and receives none from its peers."
+        "Stop it. Or start each node that it waits for, with its id in CAUSEWAY_PEERS and not in CAUSEWAY_REMOVED. If such a node is permanently lost, remove it on all nodes."
     RemovedSender "removed-sender" Critical
-        "Clients of the removed node read stale data. If it still acknowledges writes, the cluster refuses them."
+        "Clients of the removed node read stale data. If it still acknowledges writes, the cluster rejects them."
         "Stop the removed node. To keep its writes, move its id from CAUSEWAY_REMOVED back to CAUSEWAY_PEERS on all other nodes."
     ReadOnly "read-only" Critical
-        "The node refuses all writes, and still answers reads."
-        "Find the cause in its log. If its data directory is gone, take a backup first. Then mend the cause, and restart the node."
+        "The node rejects all writes, and still serves reads."
+        "Find the cause in its log. If its data directory is gone, take a backup first. Then fix the cause, and restart the node."
     DiskStalled "disk-stalled" Critical
-        "Writes at the node wait, and its reads get stale. Redis clients are sent to a peer, if one serves."
+        "Writes at the node wait, and its reads get stale. Redis clients are sent to a peer, if one is available."
         "Check the disk, its mount and the kernel's log. The node recovers by itself."
     DiskFull "disk-full" Critical
-        "The node refuses writes. Reads and deletes still work."
+        "The node rejects writes. Reads and deletes still work."
         "Delete keys or other files, or enlarge the disk. The node recovers by itself."
     Damage "damage" Critical
         "Reads of damaged keys fail at that node until a peer has sent a good copy."
         "Start or connect a peer without damage. If there is none, restore a backup."
     OrderedSettingMissing "ordered-setting-missing" Critical
         "Ids, locks and jobs can repeat in a partition."
-        "Set CAUSEWAY_REDIS_ORDERED, CAUSEWAY_REDIS_ORDERED_MAJORITY, CAUSEWAY_REDIS_CACHE and CAUSEWAY_REDIS_SESSIONS as they were, and restart the node. With Compose, put them in .env and run docker compose up -d. If no write should need a majority, set CAUSEWAY_REDIS_ORDERED=all."
+        "Set CAUSEWAY_REDIS_ORDERED, CAUSEWAY_REDIS_ORDERED_MAJORITY, CAUSEWAY_REDIS_CACHE and CAUSEWAY_REDIS_SESSIONS as they were, and restart the node. With Compose, put them in .env and run docker compose up -d. If no write should require a quorum, set CAUSEWAY_REDIS_ORDERED=all."
     ShardMapsDiffer "shard-maps-differ" Critical
         "Clients are sent to different addresses. If the slots differ, keys can land in the wrong shard."
-        "Give all nodes of all shards the same CAUSEWAY_REDIS_SHARDS, and restart them one at a time. Wipe a node that refuses the right map."
+        "Give all nodes of all shards the same CAUSEWAY_REDIS_SHARDS, and restart them one at a time. Wipe a node that rejects the right map."
     ClusterIdsDiffer "cluster-ids-differ" Critical
         "These nodes exchange no data. A node that has never caught up on its data directory is not ready."
         "Correct CAUSEWAY_PEERS. Or give the node with the wrong data an empty directory, or restore the right backup. To merge its data into the other cluster, stop it, and run 'causeway reset-cluster-id'."
     Loading "loading" Critical
-        "The node refuses most requests. It accepts HTTP writes that set values, and serves its caches and the strings that it has."
+        "The node rejects most requests. It accepts HTTP writes that set values, and serves its caches and the strings that it has."
         "Start or connect a node that has the data. If a new cluster must start without some of its hosts, run 'causeway bootstrap' at one node."
     Unreachable "unreachable" Critical
-        "Replication waits, unless another node can relay writes. Keys that clients write on both sides can get several values. Without the majority setting, ids, locks and jobs can repeat."
-        "Start the peer, or repair the network, the address, the secret or the certificate. Remove a node that is gone for good."
+        "Replication waits, unless another node can relay writes. Keys that clients write on both sides can get conflicting values. Unless writes require a quorum, ids, locks and jobs can repeat."
+        "Start the peer, or repair the network, the address, the secret or the certificate. Remove a node that is permanently lost."
     GroupBlocked "group-blocked" Critical
         "The node does not vote, or finds no primary for the ordered databases, even if all links work."
-        "Do what the message says."
+        "Follow the instructions in the message."
     NoMajority "no-majority" Critical
-        "The node refuses writes to ordered databases. Reads, HTTP and the other databases need no majority."
-        "Start or connect nodes until most voters reach each other. If half of them or more are gone for good, follow docs/redis/recovery.md."
+        "The node rejects writes to ordered databases. Reads, HTTP and the other databases require no quorum."
+        "Start or connect nodes until a quorum of voters can reach each other. If half of them or more are permanently lost, follow docs/redis/recovery.md."
     ConcurrentOrderedWrites "concurrent-ordered-writes" Critical
-        "An id, a lock or a job may have been given twice."
-        "Check the keys that this finding names. To refuse writes without a majority, set CAUSEWAY_REDIS_ORDERED_MAJORITY=1 beside CAUSEWAY_REDIS_ORDERED on all nodes. If they have it, two groups have written: keep removed hosts from starting."
+        "An id, a lock or a job may have been given out twice."
+        "Check the keys that this finding names. To reject writes without a quorum, set CAUSEWAY_REDIS_ORDERED_MAJORITY=1 together with CAUSEWAY_REDIS_ORDERED on all nodes. If they have it, two Raft groups have written: keep removed hosts from starting."
     DuplicateDeliveries "double-pops" Critical
         "Jobs may have run twice."
-        "Keep queues in an ordered database, which is the default. To prevent this in a partition, too, set CAUSEWAY_REDIS_ORDERED_MAJORITY=1 beside CAUSEWAY_REDIS_ORDERED on all nodes."
+        "Keep queues in an ordered database, which is the default. To prevent this in a partition, too, set CAUSEWAY_REDIS_ORDERED_MAJORITY=1 together with CAUSEWAY_REDIS_ORDERED on all nodes."
     LostUpdates "lost-updates" Critical
         "Readers see only one of the changes, or a mixture of two collections."
-        "Keep such a key in an ordered database, which is the default, or write it at one node. To prevent this in a partition, too, set CAUSEWAY_REDIS_ORDERED_MAJORITY=1 beside CAUSEWAY_REDIS_ORDERED on all nodes."
+        "Keep such a key in an ordered database, which is the default, or write it at one node. To prevent this in a partition, too, set CAUSEWAY_REDIS_ORDERED_MAJORITY=1 together with CAUSEWAY_REDIS_ORDERED on all nodes."
     DuplicateId "duplicate-id" Warning
         "The writes of both processes are kept, but clients of one of them may read stale data."
         "Stop one of them. To run it again, give it a new id and an empty data directory."
     MembersDiffer "members-differ" Warning
-        "A node sends no writes to nodes that it does not list, and counts majorities by its own list."
-        "Give all nodes the same CAUSEWAY_PEERS and CAUSEWAY_REMOVED, and stop those that are no members."
+        "A node sends no writes to nodes that it does not list, and computes quorums from its own list."
+        "Give all nodes the same CAUSEWAY_PEERS and CAUSEWAY_REMOVED, and stop those that are not members."
     SettingsDiffer "settings-differ" Warning
         "The same command has different results or guarantees at different nodes."
         "Give all nodes the same value, and restart them one at a time. The defaults of some limits follow CAUSEWAY_MEMORY_BYTES."
@@ -116,13 +116,13 @@ kinds! {
         "Its clients lose their connections at each restart."
         "Unless you have restarted it, read its log before each start, and check its memory limit."
     Draining "draining" Warning
-        "The node refuses all writes."
+        "The node rejects all writes."
         "Stop and remove it, or run 'causeway drain --undo'."
     CatchUpStalled "catch-up-stalled" Warning
         "Reads at the node lack older writes. A new node does not become ready."
         "Add the node to CAUSEWAY_PEERS of the other nodes, or let them reach its port."
     DiskSlow "disk-slow" Warning
-        "Writes at the node wait for seconds, and its reads get stale. Its peers may count it as away."
+        "Writes at the node wait for seconds, and its reads get stale. Its peers may consider it unreachable."
         "Check the disk's load, its limits and the kernel's log. Or move the node to a faster disk."
     CatchUpTooSlow "catch-up-too-slow" Warning
         "The peer falls further behind, and state transfers may repeat."
@@ -134,38 +134,38 @@ kinds! {
         "Reads at the node are stale, and writes that wait for it time out. Ordered writes can wait at both ends of the link."
         "Check the disk of the node that lacks the writes, and the network to it. Or write less."
     ExpiryForced "expiry-forced" Warning
-        "Renewals that an absent member has accepted may be lost, and their users logged out."
-        "Connect the member, or remove it if it is gone for good. Or enlarge the disk."
+        "Renewals that an unreachable member has accepted may be lost, and their users logged out."
+        "Connect the member, or remove it if it is permanently lost. Or enlarge the disk."
     ExpiryWaits "expiry-waits" Warning
-        "Expired values keep their disk space. If the disk gets low, the node removes the oldest, and renewals at that member may be lost."
-        "Let the node and the member reach each other in both directions, or remove the member if it is gone for good."
+        "Expired values keep their disk space. If disk space gets low, the node removes the oldest, and renewals at that member may be lost."
+        "Let the node and the member reach each other in both directions, or remove the member if it is permanently lost."
     SessionsUnprotected "sessions-unprotected" Warning
-        "A page view at another site can undo a log-out."
+        "A page view at another site can undo a logout."
         "Give all nodes the same CAUSEWAY_REDIS_SESSIONS, and let them reach each other once."
     DeliveryBufferFull "delivery-buffer-full" Warning
         "Reads at the node are stale. Its peers send the writes again later."
         "Connect the node to a peer that has the missing writes."
     Unordered "unordered" Warning
         "Ids, locks and jobs can repeat."
-        "Finish the upgrade, if one is under way. Otherwise give all nodes with a Redis port the same CAUSEWAY_REDIS_ORDERED."
+        "Finish the upgrade, if one is in progress. Otherwise give all nodes with a Redis port the same CAUSEWAY_REDIS_ORDERED."
     WritingWithoutQuorum "writing-apart" Warning
         "Ids, locks and jobs can repeat."
-        "Check the links and the disks of the nodes. If half of them or more are gone for good, follow docs/redis/recovery.md. To refuse such writes, set CAUSEWAY_REDIS_ORDERED_MAJORITY=1 beside CAUSEWAY_REDIS_ORDERED on all nodes."
+        "Check the links and the disks of the nodes. If half of them or more are permanently lost, follow docs/redis/recovery.md. To reject such writes, set CAUSEWAY_REDIS_ORDERED_MAJORITY=1 together with CAUSEWAY_REDIS_ORDERED on all nodes."
     TwoPrimaries "two-primaries" Warning
         "Clients of different primaries can get the same id, lock or job."
         "Repair the links between these nodes. One primary then remains."
     WroteWithoutQuorum "wrote-apart" Warning
-        "An id, a lock or a job may have been given twice."
-        "Check the ids, locks and jobs from the time of the partition. To refuse writes without a majority, set CAUSEWAY_REDIS_ORDERED_MAJORITY=1 beside CAUSEWAY_REDIS_ORDERED on all nodes."
+        "An id, a lock or a job may have been given out twice."
+        "Check the ids, locks and jobs from the time of the partition. To reject writes without a quorum, set CAUSEWAY_REDIS_ORDERED_MAJORITY=1 together with CAUSEWAY_REDIS_ORDERED on all nodes."
     HttpWriteToOrdered "http-write-to-ordered" Warning
         "HTTP writes bypass the order, so they can take a held lock or repeat an id."
-        "Write these keys over the Redis protocol. Keep the keys of HTTP clients in a database without the majority setting."
+        "Write these keys over the Redis protocol. Keep the keys of HTTP clients in a database that does not require a quorum."
     VoterLags "voter-lags" Warning
-        "Ordered writes at that node can wait or fail. At the others they go on, but survive fewer further failures."
-        "After a partition, wait until the nodes have exchanged their writes. Otherwise check the node's links, disk and log. Replace it if it is gone for good."
+        "Ordered writes at that node can wait or fail. At the other nodes they continue, but the cluster tolerates fewer failures."
+        "After a partition, wait until the nodes have exchanged their writes. Otherwise check the node's links, disk and log. Replace it if it is permanently lost."
     GroupAtRisk "group-at-risk" Warning
         "Ordered writes can pause, or locks can expire at the wrong time."
-        "Synchronize the clocks, or put the nodes nearer to each other, as the message says."
+        "Synchronize the clocks, or reduce the latency between the nodes, as the message says."
     WrongClock "wrong-clock" Warning
         "The faster clock wins among concurrent values. Unless most clocks agree, values expire at wrong times and keep their space."
         "Repair the time synchronization of the host."
@@ -173,13 +173,13 @@ kinds! {
         "The faster clock wins among concurrent values."
         "Repair the time synchronization of the host."
     BackupStale "backup-stale" Warning
-        "Newer writes may be in no backup, so a restore can lack them, and a flush may be final."
+        "Newer writes may be in no backup, so a restore can lack them, and a flush may be irreversible."
         "Start 'causeway backup --follow', or read its output and check its disk. If you want no continuous backup, unset CAUSEWAY_BACKUP_MAX_AGE_MS on all nodes."
     DiskLow "disk-low" Warning
-        "The node will refuse writes when that room is used up."
+        "The node will reject writes when that space is used up."
         "Delete keys or other files, or enlarge the disk."
     CacheDisk "cache-disk" Warning
-        "The caches of all nodes hold less, and writes to them can wait or be refused."
+        "The caches of all nodes hold less, and writes to them can wait or be rejected."
         "Enlarge the disk, or lower CAUSEWAY_REDIS_CACHE_MAX_BYTES."
     CacheExcess "cache-excess" Warning
         "Many keys are evicted at once."
@@ -189,31 +189,31 @@ kinds! {
         "Check the host's disk and memory, and the kernel's log."
     Overloaded "overloaded" Warning
         "Clients get errors, and must try again."
-        "Send less at once, spread the clients over more nodes, or check whether the disk is slow."
+        "Send fewer concurrent requests, spread the clients over more nodes, or check whether the disk is slow."
     LimitRefusals "limit-refusals" Warning
-        "Many libraries hide that error, so a queue can stand still or a cache stay stale."
-        "Raise the setting on all nodes, or do less at once. The log names the command."
+        "Many libraries hide that error, so a queue can stall or a cache stay stale."
+        "Raise the setting on all nodes, or send smaller commands. The log names the command."
     PublishRejected "publish-rejected" Warning
         "No subscriber gets these messages. Many libraries hide that error."
         "Use SPUBLISH and SSUBSCRIBE, or a cluster without shards for pub/sub."
     CertificateExpires "certificate-expires" Warning
-        "Clients and peers refuse new connections once it has expired."
+        "Clients and peers reject new connections once it has expired."
         "Replace the certificate, which the log names."
     InvalidFile "invalid-file" Warning
         "The node keeps the previous content, so a deleted token stays valid. It can't restart with this file."
         "Correct the file. The log names the reason."
     PeersRefused "peers-refused" Warning
         "The sender can't replicate with this node."
-        "Give all nodes the same secret. If they have it, close the port for peers to other hosts."
+        "Give all nodes the same secret. If they have it, close the peer port to other hosts."
     LogLinesLost "log-lines-lost" Warning
         "The log has a gap. Clients are not affected."
-        "Check the program or the file that takes the node's standard error, or lower the level in CAUSEWAY_LOG."
+        "Check the process or the file that receives the node's standard error, or lower the level in CAUSEWAY_LOG."
     SpansLost "spans-lost" Warning
         "Some traces are incomplete. Clients are not affected."
         "Start the trace collector, or sample fewer requests (OTEL_TRACES_SAMPLER)."
     Conflicts "conflicts" Warning
         "All values are kept, but a plain HTTP read shows only one, which can differ between nodes."
-        "Redis clients already see the newest value at every node, and need nothing. For HTTP clients, choose a value in the console, or write the key again. If the key is an id or a lock of Redis clients, write it with a Redis client."
+        "Redis clients already see the newest value at every node, and need nothing. For HTTP clients, resolve the conflict in the console, or write the key again. If the key is an id or a lock of Redis clients, write it with a Redis client."
 }
 
 impl FindingKind {
@@ -229,12 +229,12 @@ impl FindingKind {
             | Self::LostUpdates
                 if members < 3 =>
             {
-                " The majority setting needs three nodes, so add a third one first."
+                " Requiring a quorum takes three nodes, so add a third one first."
             }
             Self::Removed | Self::Unreachable | Self::GroupBlocked | Self::Draining
                 if members == 3 && needs_majority =>
             {
-                " The majority setting needs three nodes, so list a new node for each that you remove."
+                " Requiring a quorum takes three nodes, so list a new node for each that you remove."
             }
             _ => "",
         };

@@ -25,7 +25,7 @@ pub(super) fn symptoms(inspector: &Inspector, data_bytes: u64) -> Vec<Symptom> {
         symptoms.push(FindingKind::RemovedSender.at(own, text));
     }
     if let Some(waited) = node.health().disk_stall() {
-        let text = format!("the disk has not answered for over {} s", MAX_DISK_WAIT.as_secs());
+        let text = format!("the disk has not responded for over {} s", MAX_DISK_WAIT.as_secs());
         let since_ms = wall_now().0.checked_sub(waited.as_millis() as u64);
         symptoms.push(Symptom { since_ms, ..FindingKind::DiskStalled.at(own, text) });
     } else if let Some(waited) = node.disk().waits().slowness() {
@@ -34,7 +34,7 @@ pub(super) fn symptoms(inspector: &Inspector, data_bytes: u64) -> Vec<Symptom> {
         );
     }
     if node.ordering().lacks_setting() {
-        let text = "CAUSEWAY_REDIS_ORDERED is no longer set, so no write needs a majority";
+        let text = "CAUSEWAY_REDIS_ORDERED is no longer set, so no write requires a quorum";
         symptoms.push(FindingKind::OrderedSettingMissing.at(own, text));
     }
     if let Some(key) = node.disk().damaged_key() {
@@ -54,7 +54,7 @@ pub(super) fn symptoms(inspector: &Inspector, data_bytes: u64) -> Vec<Symptom> {
         symptoms.push(FindingKind::DeliveryBufferFull.at(own, text));
     }
     if let CatchUp::Stalled(peer) = node.health().catch_up() {
-        let text = format!("writes are missing, because node {peer} answers but sends nothing");
+        let text = format!("writes are missing, because node {peer} responds but sends nothing");
         symptoms.push(FindingKind::CatchUpStalled.at(own, text));
     }
     symptoms.extend(inspector.state.recorder.catch_up_rates.symptoms(node, &view));

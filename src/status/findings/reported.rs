@@ -28,7 +28,7 @@ pub(super) fn symptoms(report: &NodeReport, made: WallMs) -> Vec<Symptom> {
         symptoms.push(FindingKind::Damage.at(node, text));
     }
     if let Some(transfer) = report.incoming_transfer {
-        let text = format!("a state transfer from node {} is under way", transfer.peer);
+        let text = format!("a state transfer from node {} is in progress", transfer.peer);
         symptoms.push(Symptom { since_ms: Some(transfer.began_ms), ..FindingKind::CatchingUp.at(node, text) });
     }
     for id in &report.duplicate_ids {
@@ -59,10 +59,10 @@ fn of_group(node: u32, group: &GroupStatus) -> Vec<Symptom> {
         GroupState::Led | GroupState::Alone | GroupState::Searching => None,
         GroupState::Partitioned => Some(FindingKind::NoMajority.at(node, "the ordered databases have no primary")),
         GroupState::WithoutQuorum => {
-            Some(FindingKind::WritingWithoutQuorum.at(node, "ordered writes run without a majority"))
+            Some(FindingKind::WritingWithoutQuorum.at(node, "ordered writes run without a quorum"))
         }
         GroupState::Unordered => {
-            Some(FindingKind::Unordered.at(node, "no group decides the writes to ordered databases yet"))
+            Some(FindingKind::Unordered.at(node, "no Raft group orders the writes to ordered databases yet"))
         }
     };
     let obstacle = group.obstacle.iter().map(|text| FindingKind::GroupBlocked.at(node, text));

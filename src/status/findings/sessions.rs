@@ -26,6 +26,6 @@ pub(super) fn symptoms(node: &NodeHandle, view: &View) -> Vec<Symptom> {
 fn obstacle(link: &LinkView) -> Option<&'static str> {
     match link.protocol {
         Some(_) => Some("lacks the database in CAUSEWAY_REDIS_SESSIONS"),
-        None => link.unreachable_since.map(|_| "has never been heard with this setting"),
+        None => link.unreachable_since.map(|_| "has never reported this setting"),
     }
 }

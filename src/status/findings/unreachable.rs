@@ -21,12 +21,12 @@ pub(super) fn findings(own: &NodeReport, current: &[&NodeReport]) -> Vec<Finding
         }
     }
     if current.len() == 1 && !by_peer.is_empty() && by_peer.len() == own.links.len() {
-        let message = format!("Node {} reaches no peer{}.", own.node, writes_of(own));
+        let message = format!("Node {} is partitioned from all its peers{}.", own.node, writes_of(own));
         return vec![unreachable(message, &Vec::from_iter(&own.links))];
     }
     let mut findings = Vec::new();
     for ((_, name), (sources, links)) in by_peer {
-        findings.push(unreachable(format!("{name} can't be reached from {}.", nodes(&sources)), &links));
+        findings.push(unreachable(format!("{name} is unreachable from {}.", nodes(&sources)), &links));
     }
     if !own.members.is_removed {
         findings.extend(own.links.iter().filter_map(|link| missing_report(link, current)));
@@ -49,9 +49,9 @@ fn writes_of(report: &NodeReport) -> &'static str {
     {
         ""
     } else if is_partitioned || report.ordered.is_some_and(|ordered| ordered.needs_majority) {
-        ", and still takes writes outside its ordered databases"
+        ", and still accepts writes outside its ordered databases"
     } else {
-        ", and still takes writes"
+        ", and still accepts writes"
     }
 }
 

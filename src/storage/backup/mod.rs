@@ -61,7 +61,7 @@ pub enum BackupError {
     /// A file is missing or unreadable, or an archive lacks what is asked for.
     #[error("{path} {problem}")]
     Incomplete { path: PathBuf, problem: String },
-    #[error("{path} is in use by another follower")]
+    #[error("{path} is in use by another backup agent")]
     InUse { path: PathBuf },
     #[error("{path} is compressed: unpack it with gzip -d first")]
     Compressed { path: PathBuf },
@@ -73,7 +73,7 @@ pub enum BackupError {
          data, add --cluster {expected}"
     )]
     OtherCluster { found: String, expected: String },
-    #[error("{path} is there already")]
+    #[error("{path} already exists")]
     Exists { path: PathBuf },
     /// While the backup was written, another one was started at the same path.
     #[error("{path}: another backup was started at the same path")]
@@ -165,7 +165,7 @@ impl<'a> BackupBlocks<'a> {
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
                 Err(error) if error.raw_os_error().is_some() => return Err(BackupError::file(self.path)(error)),
                 Err(error) => {
-                    return Err(BackupError::incomplete(self.path, format!("is damaged or cut short: {error}")));
+                    return Err(BackupError::incomplete(self.path, format!("is damaged or truncated: {error}")));
                 }
             }
         }

@@ -167,7 +167,7 @@ impl DiskStorage {
             claimed.allow_writes().map_err(|error| directory::io_error(path, error))?;
             claimed.set_new(true).map_err(|error| directory::io_error(path, error))?;
             create(path, &claimed, options).map_err(|error| directory::unusable(path, error))?;
-            tracing::info!("there was no data yet: this node begins with an empty store");
+            tracing::info!("there was no data yet: this node starts with an empty store");
         }
         let remover = Arc::new(FileRemover::default());
         let found = DamageCount::default();

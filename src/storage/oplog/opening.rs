@@ -188,7 +188,7 @@ fn settle(segment: &Segment, synced: u64, end: u64, rest: &[u8]) -> io::Result<u
         segment.file.sync_data()?;
         return Ok(end + rest.len() as u64);
     }
-    tracing::warn!(segment = %segment.path.display(), bytes = rest.len(), "cutting off an unfinished commit");
+    tracing::warn!(segment = %segment.path.display(), bytes = rest.len(), "truncating an unfinished commit");
     segment.file.set_len(end)?;
     segment.file.sync_all()?;
     Ok(end)

@@ -51,15 +51,15 @@ async fn drain_lists_peers_with_missing_ops() {
     let port = group.port(0);
     let unreachable = async || {
         let told = ask(port, &["drain", "--wait", "0.1"]).failed(1);
-        (told.contains("node 2 (") && told.contains("lacks 1 op and has not answered since")).then_some(told)
+        (told.contains("node 2 (") && told.contains("lacks 1 op and has not responded since")).then_some(told)
     };
     let told = until(unreachable, async || ask(port, &["drain", "--wait", "0"]).err).await;
-    assert!(told.contains("It still takes no writes") && !told.contains("node 1 ("), "{told}");
+    assert!(told.contains("It still rejects writes") && !told.contains("node 1 ("), "{told}");
     let json: Value = serde_json::from_str(&ask(port, &["drain", "--wait", "0", "--json"]).out).unwrap();
     assert_eq!((&json["drain"]["behind"][0]["node"], &json["drain"]["done"]), (&json!(2), &json!(false)), "{json}");
     group.heal();
     ask(port, &["drain", "--wait", "30"]).printed();
-    assert_eq!(ask(port, &["drain", "--undo"]).printed(), "node 0 takes writes\n");
+    assert_eq!(ask(port, &["drain", "--undo"]).printed(), "node 0 accepts writes\n");
     group.api(0).set("after", "value").await;
 
     // A drain also waits for a peer that had all writes and then became unreachable, because that peer may have lost its disk.
@@ -70,7 +70,7 @@ async fn drain_lists_peers_with_missing_ops() {
         told.contains("node 1 (").then_some(told)
     };
     let told = until(unreachable, async || group.api(0).status().await.to_string()).await;
-    assert!(told.contains("had all of it and has not answered since"), "{told}");
+    assert!(told.contains("had all of it and has not responded since"), "{told}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -78,7 +78,7 @@ async fn a_node_alone_is_never_drained() {
     let mut group = Group::start(&[0]).await;
     group.api(0).set("only", "here").await;
     let told = ask(group.port(0), &["drain"]).failed(1);
-    assert!(told.contains("nobody else has what it has"), "{told}");
+    assert!(told.contains("no other node has its data"), "{told}");
     let answer = group.api(0).set_draining(false).await;
     assert_eq!(answer.json(), json!({"node": 0, "draining": false, "drain": null}));
     let several = ask(group.port(0), &["drain", "--node", "1"]).failed(2);
@@ -100,31 +100,31 @@ async fn removed_node_is_refused_and_its_earlier_writes_survive() {
     group.run(0, &Config::without(&[0, 1], &[2])).await;
     assert_eq!(group.api(0).read("drained").await.as_deref(), Some("value"));
     let answer = asked_by(group.api(0), 2).await;
-    assert_eq!((answer.status, &*answer.body), (403, "node 0 names this node as removed"));
+    assert_eq!((answer.status, &*answer.body), (403, "node 0 lists this node as removed"));
     assert_eq!(asked_by(group.api(0), 1).await.status, 200);
     // node2 still runs, and takes writes again.
-    assert_eq!(ask(group.port(2), &["drain", "--undo"]).printed(), "node 2 takes writes\n");
+    assert_eq!(ask(group.port(2), &["drain", "--undo"]).printed(), "node 2 accepts writes\n");
     group.api(2).set("late", "value").await;
     group.api(0).until_reads("late", "value").await;
 
     let node2 = group.api(2).clone();
     let refusals = "causeway_pushes_total{outcome=\"removed\",peer=\"node0\"}";
     node2.until_metric(refusals, |count| count >= 5.0).await;
-    node2.until_peer(0, |peer| peer["why"] == "node 0 names this node as removed").await;
+    node2.until_peer(0, |peer| peer["why"] == "node 0 lists this node as removed").await;
     let log = group.log(2);
-    assert_eq!(log.matches("it refuses this node's writes").count(), 1, "{log}");
+    assert_eq!(log.matches("it rejects this node's writes").count(), 1, "{log}");
     let status = ask(group.port(2), &["status"]).printed();
-    assert!(status.contains("node 0 names this node as removed"), "{status}");
+    assert!(status.contains("node 0 lists this node as removed"), "{status}");
 
     // If both other nodes name node2 as removed, its writes reach nobody. Behind a cut, it does not know that.
     group.cut(&[2]);
     group.run(1, &Config::without(&[0, 1], &[2])).await;
     node2.set("alone", "value").await;
     group.heal();
-    node2.until_peer(1, |peer| peer["why"] == "node 1 names this node as removed").await;
-    node2.until_peer(0, |peer| peer["why"] == "node 0 names this node as removed").await;
+    node2.until_peer(1, |peer| peer["why"] == "node 1 lists this node as removed").await;
+    node2.until_peer(0, |peer| peer["why"] == "node 0 lists this node as removed").await;
     let run = ask(group.port(2), &["drain", "--wait", "1"]).failed(1);
-    assert!(run.contains("node 0 (") && run.contains("lacks 1 op ") && run.contains("names this node"), "{run}");
+    assert!(run.contains("node 0 (") && run.contains("lacks 1 op ") && run.contains("lists this node"), "{run}");
     let kept = ["drained", "late"].map(str::to_owned).into();
     group.stop(2).await;
     group.until_equal(&kept).await;
@@ -145,7 +145,7 @@ async fn agreed_removal_is_stored_after_a_failed_write() {
         cluster.restart(node).await;
     }
     cluster.nodes[2].until_logged("this node is REMOVED").await;
-    cluster.nodes[2].until_logged("can't store what the peers have told").await;
+    cluster.nodes[2].until_logged("can't store what the peers have reported").await;
     cluster.nodes[..2].iter_mut().for_each(Process::crash);
 
     fs::remove_dir(&obstacle).unwrap();

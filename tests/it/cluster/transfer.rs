@@ -107,7 +107,8 @@ async fn long_absent_node_gets_state_transfer_under_load() {
     until(has_caught_up, async || cluster.nodes[2].log()).await;
     for node in 0..3 {
         let log = cluster.nodes[node].log();
-        let lines = log.lines().filter(|line| line.contains("whole state") || line.contains("a peer's state")).count();
+        let marks = ["this node's full state", "received this node's state", "a peer's state"];
+        let lines = log.lines().filter(|line| marks.iter().any(|mark| line.contains(mark))).count();
         assert!(lines <= 8, "a line when it begins and ends, not for each chunk:\n{log}");
     }
 }

@@ -171,8 +171,8 @@ async fn forged_and_replayed_requests_are_refused() {
 async fn forged_answers_are_refused() {
     let world = World::start().await;
     let lies = [
-        (Does::Acknowledges, "its answer is not signed"),
-        (Does::AcknowledgesWithAnOldProof, "its answer does not match its signature"),
+        (Does::Acknowledges, "its response is not signed"),
+        (Does::AcknowledgesWithAnOldProof, "its response does not match its signature"),
     ];
     for (index, (lie, why)) in lies.into_iter().enumerate() {
         let key = format!("unseen{index}");
@@ -235,12 +235,12 @@ async fn secret_mismatch_is_reported_on_both_nodes() {
         (
             &with,
             "this node has a secret and it has none: give it the cluster's secret (CAUSEWAY_SECRET_FILE)",
-            "refusing a request from a sender that claims to be node 1: this node has a secret, and the request is not signed",
+            "rejecting a request from a sender that claims to be node 1: this node has a secret, and the request is not signed",
         ),
         (
             &without,
             "it has a secret and this node sent none: give this node the cluster's secret (CAUSEWAY_SECRET_FILE)",
-            "refusing a request from a sender that claims to be node 0: this node has no secret, and the request is signed",
+            "rejecting a request from a sender that claims to be node 0: this node has no secret, and the request is signed",
         ),
     ];
     for (node, why, logged) in views {
@@ -349,7 +349,7 @@ async fn secret_rotation_fails_no_write() {
     cluster.until_equal(written).await;
     for node in &cluster.nodes {
         let log = node.log();
-        assert!(!log.contains("refusing"), "{log}");
+        assert!(!log.contains("rejecting"), "{log}");
         assert!(!log.contains(SECRET) && !log.contains(OTHER));
     }
 }

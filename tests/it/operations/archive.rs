@@ -104,7 +104,7 @@ async fn archive_belongs_to_one_cluster_and_one_agent() {
     node.process.api.set("k", "v").await;
     agent.until_current().await;
     let archive = agent.archive.to_str().unwrap();
-    assert!(ask(node.launch.port, &["backup", "--follow", archive]).failed(2).contains("another follower"));
+    assert!(ask(node.launch.port, &["backup", "--follow", archive]).failed(2).contains("another backup agent"));
     agent.command.kill();
     let same_name = RedisNode::start(&[]).await;
     assert!(ask(same_name.launch.port, &["backup", "--follow", archive]).failed(2).contains("shares no write"));
@@ -183,7 +183,7 @@ async fn backup_that_outlasts_the_log_begins_a_chain() {
         until(async || end().entries().find(|last| last.to_string() == dot), async || agent.command.notes()).await;
     }
     api.until_trimmed(SHORT_LOG_BYTES).await;
-    assert!(agent.run("backup", &["--max-age", "1h"]).failed(1).contains("no whole backup"));
+    assert!(agent.run("backup", &["--max-age", "1h"]).failed(1).contains("no complete backup"));
     gate.set(()).unwrap();
     agent.until_current().await;
     assert_eq!(agent.restored(&["--before", &first]).await.client().call("KEYS *"), json!(["old"]));

@@ -47,7 +47,7 @@ async fn status_shows_the_time_that_max_age_checks() {
     let moved = agent.archive.with_file_name("moved");
     fs::rename(&agent.archive, &moved).unwrap();
     fs::write(&agent.archive, "").unwrap();
-    agent.command.until_noted("stands still").await;
+    agent.command.until_noted("is stalled").await;
     let checked = run(&["backup", "--max-age", "1h", moved.to_str().unwrap()]).printed();
     let horizon = checked.split_whitespace().last().unwrap();
     let age = node.api.metric(METRIC).await.unwrap();

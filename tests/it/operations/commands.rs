@@ -76,7 +76,7 @@ async fn keys_conflicts_and_receipts_are_listed() {
     let receipt = ask(port, &["receipt", first.trim()]).printed();
     assert!(receipt.lines().nth(1).unwrap().starts_with("0     yes     20"), "{receipt}");
     let unknown = ask(port, &["receipt", "no/dot?"]).failed(3);
-    assert!(unknown.contains("answered 400"), "{unknown}");
+    assert!(unknown.contains("responded with 400"), "{unknown}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -101,7 +101,7 @@ async fn get_prints_the_value_that_was_set() {
     let dot = ask(port, &named).printed();
     let again = ask(port, &named);
     assert_eq!((again.code, again.out), (Some(0), dot));
-    assert!(again.err.contains("was made before"), "{}", again.err);
+    assert!(again.err.contains("was already applied"), "{}", again.err);
 
     let json: Value = serde_json::from_str(&ask(port, &["set", "a", "2", "--json"]).printed()).unwrap();
     assert_eq!(json["durable_on"], json!([0]));
@@ -153,13 +153,13 @@ async fn a_context_file_makes_a_session_across_nodes() {
     ask(ports[0], &["set", "key", "unheard", "--context-file", file]).printed();
     let token = fs::read_to_string(file).unwrap();
     let message = ask(ports[1], &["get", "key", "--context", token.trim(), "--wait", "0.1"]).failed(3);
-    assert!(message.contains("answered 503") && message.contains("omit the context"), "{message}");
-    assert!(message.contains("of origin 0.") && message.contains("can still come"), "{message}");
+    assert!(message.contains("responded with 503") && message.contains("omit the context"), "{message}");
+    assert!(message.contains("of origin 0.") && message.contains("may still arrive"), "{message}");
     assert!(message.contains("--wait"), "{message}");
     // A truncated file, as a full disk leaves it.
     fs::write(file, &token[..token.len() / 2]).unwrap();
     let message = ask(ports[0], &["get", "key", "--context-file", file]).failed(3);
-    assert!(message.contains("answered 400") && message.contains(file), "{message}");
+    assert!(message.contains("responded with 400") && message.contains(file), "{message}");
     assert_eq!(ask(ports[1], &["get", "key"]).printed(), "5", "without it every node answers");
 }
 
@@ -181,7 +181,7 @@ async fn members_fails_for_a_node_that_never_answered() {
     let [launch, _absent] = Launch::pair();
     let node = launch.start_ready().await;
     let run = ask(node.port, &["members"]);
-    assert_eq!((run.code, &*run.err), (Some(1), "causeway: node 1 has never answered\n"), "{run:?}");
+    assert_eq!((run.code, &*run.err), (Some(1), "causeway: node 1 has never responded\n"), "{run:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -197,7 +197,7 @@ async fn node_is_chosen_by_option_or_environment() {
     assert_eq!(by_variable("CAUSEWAY_LISTEN", format!("0.0.0.0:{port}")).printed(), "value");
 
     let message = ask(nobody, &["get", "key"]).failed(3);
-    assert!(message.contains(&format!("no answer from http://127.0.0.1:{nobody}: ")), "{message}");
+    assert!(message.contains(&format!("no response from http://127.0.0.1:{nobody}: ")), "{message}");
     assert!(message.contains("refused") && message.contains("--node"), "{message}");
     let message = by_variable("CAUSEWAY_LISTEN", "nowhere".to_owned());
     assert_eq!(message.code, Some(2), "{message:?}");
@@ -207,12 +207,15 @@ async fn node_is_chosen_by_option_or_environment() {
 async fn refusal_prints_the_error_of_the_node() {
     let (_node, port, _directory) = alone().await;
     let message = ask(port, &["set", &format!("{}=value", "k".repeat(9000))]).failed(3);
-    assert!(message.contains(&format!("http://127.0.0.1:{port}/set answered 413: A key is too long: ")), "{message}");
+    assert!(
+        message.contains(&format!("http://127.0.0.1:{port}/set responded with 413: A key is too long: ")),
+        "{message}"
+    );
     assert!(message.contains("8192"), "{message}");
     let message = ask(port, &["get", "key", "--context", "nonsense"]).failed(3);
-    assert!(message.contains("answered 400: Not a causal context: "), "{message}");
+    assert!(message.contains("responded with 400: Invalid causal context: "), "{message}");
     let message = ask(port, &["set", "key", "value", "--acks", "9"]).failed(3);
-    assert!(message.contains("answered 422: "), "{message}");
+    assert!(message.contains("responded with 422: "), "{message}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -227,7 +230,7 @@ async fn sibling_limit_error_suggests_a_remedy() {
         ask(port, &["set", "key", value, "--context", old.trim()]).printed();
     }
     let message = ask(port, &["set", "key=3", "--context-file", file]).failed(3);
-    assert!(message.contains("answered 409") && message.contains("--context-file"), "{message}");
+    assert!(message.contains("responded with 409") && message.contains("--context-file"), "{message}");
     // The message recommends this.
     assert_eq!(ask(port, &["get", "key", "--context-file", file]).out, "2");
     ask(port, &["set", "key=3", "--context-file", file]).printed();
@@ -283,7 +286,7 @@ async fn first_start_logs_new_store_and_its_path() {
     assert!(node.log().contains(launch.directory.to_str().unwrap()));
     node.terminate().await;
     let again = launch.start_ready().await;
-    assert_eq!(again.times_logged("begins with an empty store"), 1, "only the first start says so");
+    assert_eq!(again.times_logged("starts with an empty store"), 1, "only the first start says so");
 }
 
 #[test]
@@ -335,10 +338,10 @@ fn answer_from_a_non_node_is_an_error() {
         &["watch"],
     ] {
         let message = ask(page, arguments).failed(3);
-        assert!(message.contains("not the answer of a node: "), "{arguments:?}: {message}");
+        assert!(message.contains("not a Causeway response: "), "{arguments:?}: {message}");
     }
     let nothing = stranger("404 Not Found\r\ncauseway-siblings: 0", "");
-    assert!(ask(nothing, &["get", "key"]).failed(3).contains("not the answer of a node: "));
+    assert!(ask(nothing, &["get", "key"]).failed(3).contains("not a Causeway response: "));
 }
 
 #[test]

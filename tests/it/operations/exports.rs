@@ -80,6 +80,6 @@ async fn collector_without_grpc_gets_the_remedy() {
     let endpoint = http_only.api.url("");
     let variables = [("OTEL_EXPORTER_OTLP_ENDPOINT", &*endpoint), ("OTEL_BSP_SCHEDULE_DELAY", "50")];
     let node = start(&variables).await;
-    node.until_logged("traces don't get").await;
+    node.until_logged("can't export traces").await;
     assert!(node.log().contains("OTLP over gRPC, usually 4317"), "{}", node.log());
 }

@@ -247,12 +247,12 @@ async fn node_that_is_partitioned_has_one_finding() {
     cluster.api(0).until_peer(1, |peer| peer["away_since"].is_string()).await;
     cluster.api(0).until_peer(2, |peer| peer["away_since"].is_string()).await;
     let finding = &cluster.api(0).until_only_findings(&["unreachable"]).await[0];
-    assert_eq!(finding["message"], "Node 0 reaches no peer, and still takes writes.");
+    assert_eq!(finding["message"], "Node 0 is partitioned from all its peers, and still accepts writes.");
     assert_eq!(finding["nodes"], json!([1, 2]));
     assert!(ask(cluster.nodes[0].port, &["status"]).printed().contains("detail: The last error for http://"));
-    cluster.api(1).until_finding_says("unreachable", "Node 0 can't be reached from nodes 1 and 2.").await;
+    cluster.api(1).until_finding_says("unreachable", "Node 0 is unreachable from nodes 1 and 2.").await;
     cluster.api(0).set_draining(true).await;
-    cluster.api(0).until_finding_says("unreachable", "Node 0 reaches no peer.").await;
+    cluster.api(0).until_finding_says("unreachable", "Node 0 is partitioned from all its peers.").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -40,7 +40,7 @@ async fn short_log_of_a_start_ends_with_both_addresses() {
     assert!(node.process.log().contains(" INFO  causeway runs\n"));
 
     assert!(is_error(&node.client().ask(&[b"SET", b"a\n\x1b[2J", b"long"])));
-    node.process.until_logged(" WARN  a limit refused").await;
+    node.process.until_logged(" WARN  a limit rejected").await;
     let log = node.process.log();
     assert!(log.contains(" setting=") && !log.contains('\x1b') && log.lines().all(|line| &line[2..3] == ":"), "{log}");
 }

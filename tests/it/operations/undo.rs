@@ -63,10 +63,10 @@ async fn all_types_come_back_as_they_were() {
     client.call("FLUSHALL");
     let flush = agent.last_flush().await;
 
-    assert_eq!(agent.undo(&[&flush, "--dry-run"]).printed(), "would bring back 32 keys; 0 changed since, 0 expired\n");
+    assert_eq!(agent.undo(&[&flush, "--dry-run"]).printed(), "would restore 32 keys; 0 changed since, 0 expired\n");
     assert_eq!(client.call("DBSIZE"), 0);
-    assert_eq!(agent.undo(&[&flush]).printed(), "brought back 32 keys; 0 changed since, 0 expired\n");
-    assert_eq!(agent.undo(&[&flush]).printed(), "brought back 0 keys; 0 changed since, 0 expired, 32 back already\n");
+    assert_eq!(agent.undo(&[&flush]).printed(), "restored 32 keys; 0 changed since, 0 expired\n");
+    assert_eq!(agent.undo(&[&flush]).printed(), "restored 0 keys; 0 changed since, 0 expired, 32 already restored\n");
     assert_same_contents(&contents_of(node.port, 0), &before[0]);
     assert_same_contents(&contents_of(node.port, 4), &before[1]);
     client
@@ -92,9 +92,9 @@ async fn keys_that_clients_have_changed_stay_and_are_named() {
         kept 'deleted' in database 0: another write has deleted it, too\n\
         kept 'n' in database 0: a client has written it since. It is 1, and was 5, so it may repeat ids\n\
         kept 'written' in database 0: a client has written it since\n\
-        to get a deleted key back, find its deletes with 'causeway backup --list DIR --deleted KEY'. \
+        to recover a deleted key, find its deletes with 'causeway backup --list DIR --deleted KEY'. \
         Undo all mistaken ones in one command, or restore the archive with --before the first\n\
-        brought back 1 key; 4 changed since, 1 expired\n";
+        restored 1 key; 4 changed since, 1 expired\n";
     let flush = agent.last_flush().await;
     assert_eq!(agent.undo(&[&flush]).printed(), expected);
     client.expect("MGET back written deleted n brief; HKEYS cart", json!([["old", "new", null, "1", null], ["jam"]]));
@@ -142,10 +142,10 @@ async fn flush_of_default_databases_is_undone_with_a_warning() {
     let first = undo();
     let expected = "\
         left out database 1 with 1 key: it is a cache\n\
-        brought back 32 keys; 0 changed since, 0 expired\n";
+        restored 32 keys; 0 changed since, 0 expired\n";
     assert_eq!((first.code, &*first.out), (Some(0), expected));
     assert!(first.err.starts_with("causeway: check ids, locks and queues"), "{first:?}");
-    assert!(undo().printed().ends_with("32 back already\n"));
+    assert!(undo().printed().ends_with("32 already restored\n"));
     client.expect("INCR id; SET lock other NX", json!([42, null]));
     expect_everywhere(&cluster, ports, "DBSIZE; SELECT 2; MGET id lock", json!([30, "+OK", ["42", "mine"]])).await;
 }
@@ -163,7 +163,7 @@ async fn caches_are_left_out_and_databases_with_a_quorum_unless_named() {
     let expected = "\
         left out database 1 with 1 key: it is a cache\n\
         left out database 2 with 1 key: it is ordered; stop its clients, and undo it separately with --database 2\n\
-        brought back 1 key; 0 changed since, 0 expired\n";
+        restored 1 key; 0 changed since, 0 expired\n";
     assert_eq!(agent.undo(&[&flush]).printed(), expected);
     let read = "GET k; SELECT 1; GET k; SELECT 2; GET k";
     expect_everywhere(&cluster, ports, read, json!(["local", "+OK", null, "+OK", null])).await;
@@ -185,7 +185,7 @@ async fn undo_needs_all_peers_and_keeps_their_writes() {
     here.call("FLUSHALL; WAIT 1 0");
     there.call("SET written new; DEL deleted");
     let flush = agent.last_flush().await;
-    assert!(agent.undo(&[&flush]).failed(3).contains("does not reach its peer"));
+    assert!(agent.undo(&[&flush]).failed(3).contains("can't reach its peer"));
 
     cluster.heal();
     cluster.until_acknowledged().await;

@@ -240,7 +240,7 @@ async fn search_for_surplus_keys_shows_its_progress() {
     // With this delay, the search for surplus keys in the target takes more than one time slice, so the command prints its progress.
     let link = Link::distant(from.port, Duration::from_millis(100)).await;
     let command = RunningCommand::start(&["copy", "--follow", "--take-over", &url(link.port), &url(to.port)]);
-    command.until_noted("let the writers go on").await;
+    command.until_noted("keep the writers running").await;
     let notes = command.notes();
     assert!(notes.contains("keys of TO so far") && !notes.contains(": 0 keys"), "{notes}");
 }

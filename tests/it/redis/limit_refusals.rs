@@ -33,7 +33,7 @@ async fn refusals_are_counted_and_logged_and_only_their_findings_name_keys() {
         assert_eq!(node.process.times_logged(&format!("{key}\"")), 0);
     }
     node.client().pipeline(&["DEL a b c"; 500].join("; "));
-    assert!(node.process.times_logged("a limit refused") < 20);
+    assert!(node.process.times_logged("a limit rejected") < 20);
 }
 
 #[tokio::test]

@@ -47,7 +47,7 @@ async fn inserts_at_one_place_are_refused_when_no_position_is_left() {
     let insert = |new: u64| format!("LINSERT l {} {} {new}", ["BEFORE", "AFTER"][new as usize % 2], new - 1);
     let replies = client.pipeline(&Vec::from_iter((2..600).map(insert)).join("; "));
     let inserted = replies.iter().take_while(|reply| reply.is_u64()).count();
-    assert!(inserted >= 300 && replies[inserted].to_string().contains("write the list anew"), "{}", replies[inserted]);
+    assert!(inserted >= 300 && replies[inserted].to_string().contains("rewrite the list"), "{}", replies[inserted]);
     let (even, odd): (Vec<_>, Vec<_>) = (0..inserted + 2).partition(|number| number % 2 == 0);
     let expected = Vec::from_iter(even.iter().chain(odd.iter().rev()).map(usize::to_string));
     assert_eq!(strings(&client.call("LRANGE l 0 -1")), expected);

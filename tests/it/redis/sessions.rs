@@ -255,7 +255,7 @@ async fn node_remembers_the_setting_of_an_absent_member_unless_it_is_wiped() {
 
     cluster.wipe(0);
     cluster.restart(0).await;
-    cluster.api(0).until_finding_says("sessions-unprotected", "node 2 has never been heard").await;
+    cluster.api(0).until_finding_says("sessions-unprotected", "node 2 has never reported").await;
     cluster.heal();
     cluster.api(0).until_no_finding("sessions-unprotected").await;
 }

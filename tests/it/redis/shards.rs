@@ -179,7 +179,7 @@ async fn http_refuses_a_foreign_key_by_its_redis_name() {
 async fn publish_and_sentinel_need_a_single_shard() {
     let node = first_of_two().await;
     let (mut client, mut subscriber) = (node.client(), node.client());
-    client.expect_error("PUBLISH b m", "use SPUBLISH, or a cluster of its own");
+    client.expect_error("PUBLISH b m", "use SPUBLISH, or a separate cluster");
     node.process.api.until_finding_says("publish-rejected", "PUBLISH").await;
     client.expect_error("MULTI; SET b 1; PUBLISH b m; EXEC", "SPUBLISH");
     assert_error(&eval(&mut client, "redis.call('SET', 'b', 1) redis.pcall('PUBLISH', 'b', 'm')", &[]), "SPUBLISH");

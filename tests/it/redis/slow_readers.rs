@@ -86,7 +86,7 @@ async fn pipeline_without_capacity_is_logged_and_gives_way_to_a_shorter_one() {
     let mut greedy = node.client().stream;
     greedy.set_write_timeout(None).unwrap();
     let greedy = thread::spawn(move || greedy.write_all(&pairs(2_000).0));
-    node.process.until_logged("its pipeline has no more room").await;
+    node.process.until_logged("its pipeline has no memory left").await;
 
     expect_pairs(&node, 400);
     node.process.until_logged(DISCONNECTED).await;

@@ -35,7 +35,7 @@ async fn each_side_of_a_partition_counts_the_ordered_writes_of_the_other() {
     }
     cluster.api(2).set("http", "1").await;
     let ended = SystemTime::now();
-    until_status_prints(&cluster, 2, "Node 2 reaches no peer, and still takes writes.").await;
+    until_status_prints(&cluster, 2, "Node 2 is partitioned from all its peers, and still accepts writes.").await;
     cluster.heal();
     cluster.until_converged().await;
     let expect_times = |report: &Value| {
@@ -63,7 +63,7 @@ async fn node_that_starts_partitioned_is_shown_as_such_and_as_a_lagging_voter() 
     cluster.api(unreachable).until_status(|status| status["caught_up"] == true).await;
     let is_ready = async || {
         let answer = cluster.api(unreachable).get("/readyz/strict").await;
-        assert!(answer.status == 200 || answer.body.contains("waits for the group"), "{answer:?}");
+        assert!(answer.status == 200 || answer.body.contains("waits for the Raft group"), "{answer:?}");
         (answer.status == 200).then_some(())
     };
     until(is_ready, async || cluster.nodes[unreachable].log()).await;
@@ -78,7 +78,7 @@ async fn node_that_starts_partitioned_is_shown_as_such_and_as_a_lagging_voter() 
     let group = until_group(&cluster, primary, "led", &[unreachable]).await;
     assert_eq!((&group["voters"], &group["learners"]), (&json!([0, 1, 2]), &json!([])));
     let term = group["term"].as_f64().unwrap();
-    until_status_prints(&cluster, primary, &format!("Node {unreachable} can't be reached from")).await;
+    until_status_prints(&cluster, primary, &format!("Node {unreachable} is unreachable from")).await;
     for (node, series, value) in [
         (unreachable, r#"causeway_ordered_standing{standing="cut-off"}"#.to_owned(), 1.0),
         (unreachable, r#"causeway_ordered_standing{standing="led"}"#.to_owned(), 0.0),
@@ -120,7 +120,7 @@ async fn handover_catching_up_and_local_writes_raise_no_alarm() {
     let primary = until_primary_among(&cluster, &[0, 1, 2]).await;
     assert_eq!(Client::connect(ports[old]).call("INCR id"), 4);
     cluster.until_converged().await;
-    let lines = format!("\nordered: databases 0, 2 (writes need no majority)\nprimary: node {primary}\n");
+    let lines = format!("\nordered: databases 0, 2 (writes need no quorum)\nprimary: node {primary}\n");
     let lines = lines + "voters: nodes 0, 1 and 2 (term ";
     until_status_prints(&cluster, 0, &lines).await;
     for node in 0..3 {
@@ -144,7 +144,7 @@ async fn different_settings_are_reported_until_they_agree() {
         assert_eq!(cluster.api(node).status().await["ordered_differs"], Value::from(peers));
         assert_eq!(cluster.api(node).metric("causeway_ordered_differing_peers").await, Some(2.0));
     }
-    until_status_prints(&cluster, 2, "At nodes 0 and 1, no group decides the writes").await;
+    until_status_prints(&cluster, 2, "At nodes 0 and 1, no Raft group orders the writes").await;
     assert_eq!(cluster.api(2).status().await["ordered"]["group"], Value::Null);
     cluster.nodes[2].until_logged("CAUSEWAY_REDIS_ORDERED differs: 0,2 at node").await;
     // Node 1 differs in one setting, and node 2 in the other.

@@ -99,7 +99,7 @@ async fn old_peer_is_unreachable_until_its_upgrade_and_gets_all_writes_then() {
     upgraded.process.api.until_reads("greeting", "hello").await;
     process.api.until_peer(1, |peer| peer["up_to_date"] == true && peer["why"].is_null()).await;
     assert_eq!(upgraded.client().call("XLEN stream"), 1);
-    assert_eq!(process.times_logged("counts as away"), 1);
+    assert_eq!(process.times_logged("counts as unreachable"), 1);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -108,7 +108,7 @@ async fn ordered_writes_are_refused_beside_an_old_peer_with_the_majority_setting
     let mut client = cluster.node.client();
     client.expect_error("SELECT 2; INCR id", "NOREPLICAS");
     client.expect("SELECT 0; INCR visits", json!(["+OK", 1]));
-    assert_eq!(cluster.node.process.times_logged("writes to ordered databases are local"), 0);
+    assert_eq!(cluster.node.process.times_logged("writes to ordered databases are not ordered"), 0);
 
     let _upgraded = cluster.upgrade_peer().await;
     cluster.node.process.api.until_status(|status| status["ordered"]["group"]["standing"] == "led").await;

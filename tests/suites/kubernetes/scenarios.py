@@ -160,7 +160,7 @@ def scaling(new_shell: NewShell) -> None:
     grow_and_shrink(shell, clients)
     # One command may take the id out of `removed` and set `joining`.
     shell.run(f"{UPGRADE} --set-json 'removed=[]' --set joining=1 --wait")
-    shell.refused("kubectl exec causeway-2 -- /causeway members", "node 3 has never answered")
+    shell.refused("kubectl exec causeway-2 -- /causeway members", "node 3 has never responded")
     with clients.watching():
         shell.run(f"{UPGRADE} --set joining=0,replicas=4")
         until_ready(shell, "causeway-3")

@@ -76,7 +76,7 @@ async fn chunk_that_takes_over_two_minutes_ends_no_transfer() {
     cluster.until_converged().await;
     let logs = String::from_iter(cluster.nodes.iter().map(|node| node.log()));
     assert_eq!(
-        [logs.matches("a state transfer begins").count(), logs.matches("is given up").count()],
+        [logs.matches("a state transfer begins").count(), logs.matches(" was aborted: ").count()],
         [1, 0],
         "{logs}"
     );

@@ -6,7 +6,7 @@ use tempfile::TempDir;
 
 const OWN: &str = "another running process has the id of this node, 0";
 const OTHERS: &str = "two running processes have the id 0";
-const OVER: &str = "no two processes have the id 0 any more";
+const OVER: &str = "the node id 0 is no longer duplicated";
 
 async fn duplicate_ids(api: &Api) -> Vec<u64> {
     let status = api.status().await;

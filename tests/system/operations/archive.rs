@@ -83,13 +83,13 @@ async fn agent_goes_on_after_a_full_disk() {
     node.process.api.set("first", &random_text(1 << 20)).await;
     disk.leave(&ballast, 100_000);
     let mut agent = BackupAgent::spawn(&root.join("archive"), &[node.launch.port], &[]);
-    agent.command.until_noted("a backup has failed").await;
+    agent.command.until_noted("a backup failed").await;
     fs::remove_file(&ballast).unwrap();
     agent.until_current().await;
 
     disk.leave(&ballast, 100_000);
     node.process.api.set("second", &random_text(1 << 20)).await;
-    agent.command.until_noted("the archive stands still").await;
+    agent.command.until_noted("the archive is stalled").await;
     agent.run("backup", &["--check"]).printed();
     disk.leave(&ballast, 0);
     agent.restart();
@@ -128,7 +128,7 @@ async fn peak_mib_of_undo(settings: &[(&str, &str)]) -> u64 {
     let has_ended = async || usage::memory(undo.id()).map(|memory| peak = memory.peak).is_err().then_some(());
     until_within(WORK_TIMEOUT, has_ended, async || undo.notes()).await;
     let undo = undo.ended().await;
-    assert_eq!((undo.code, &*undo.out), (Some(0), "brought back 1000000 keys; 0 changed since, 0 expired\n"));
+    assert_eq!((undo.code, &*undo.out), (Some(0), "restored 1000000 keys; 0 changed since, 0 expired\n"));
     println!("the undo needed {} MiB", peak >> 20);
     assert!(peak > 1 << 20, "the memory was not measured");
     peak >> 20

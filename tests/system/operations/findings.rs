@@ -52,7 +52,7 @@ async fn frozen_node_does_not_blame_its_peers() {
         writer.stop();
     }
     cluster.until_converged().await;
-    assert!(!frozen.log()[before..].contains(" is away"));
+    assert!(!frozen.log()[before..].contains(" is unreachable"));
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -217,7 +217,7 @@ async fn missing_commands_and_eviction_are_named() {
     copy(redis.port, node.port).printed();
     redis.client().call("GEOADD places 13 52 Berlin; LCS a b; FUNCTION LIST; CONFIG SET maxmemory 1gb");
     let run = copy(redis.port, node.port);
-    assert!(run.err.contains("a node lacks: FUNCTION, LCS\n"), "{run:?}");
+    assert!(run.err.contains("Causeway does not support: FUNCTION, LCS\n"), "{run:?}");
     assert!(run.err.contains("evicts keys (allkeys-lru)") && run.code == Some(0), "{run:?}");
     assert!(run.err.contains("CAUSEWAY_REDIS_CACHE"), "{run:?}");
     node.client().expect("GETBIT flags 7; ZCARD places", json!([1, 1]));
@@ -269,7 +269,7 @@ async fn settings_of_the_other_commands_apply() {
     assert!(run("default", &[("CAUSEWAY_TLS_CA_FILE", "")]).failed(3).contains("CAUSEWAY_TLS_CA_FILE"));
     assert!(run("default", &[trust]).failed(3).contains("Set CAUSEWAY_TOKEN"));
     let wrong = run("default", &[trust, ("CAUSEWAY_TOKEN", "hush")]).failed(3);
-    assert!(wrong.contains("refuses CAUSEWAY_TOKEN") && !wrong.contains("hush"), "{wrong}");
+    assert!(wrong.contains("rejects CAUSEWAY_TOKEN") && !wrong.contains("hush"), "{wrong}");
 }
 
 #[tokio::test]
@@ -333,7 +333,7 @@ async fn database_0_needs_no_info_select_or_dbsize() {
     assert!(copy(from.port, node.port).printed().starts_with("copied 2 keys"));
     assert!(copy(node.port, back.port).printed().starts_with("copied 2 keys"));
     back.client().expect("GET a; LRANGE list 0 -1", json!(["0", ["a", "b"]]));
-    assert!(copy_with(&[&format!("{}/1", url(from.port)), &url(node.port)]).failed(3).contains("refuses database 1"));
+    assert!(copy_with(&[&format!("{}/1", url(from.port)), &url(node.port)]).failed(3).contains("rejects database 1"));
 
     let guarded = RealRedis::start(&[]).await;
     guarded.client().call("SET b 1; ACL SETUSER default -info -select -dbsize");

@@ -27,7 +27,7 @@ const THREE: [u32; 3] = [0, 1, 2];
 const FIVE: [u32; 5] = [0, 1, 2, 3, 4];
 
 /// Begins the line that a node logs when it begins to write without a quorum, and then once a minute.
-const WROTE_WITHOUT_QUORUM: &str = "this node has written apart";
+const WROTE_WITHOUT_QUORUM: &str = "this node has written without a quorum";
 
 fn without(ids: &[u32], excluded: &[u32]) -> Vec<u32> {
     ids.iter().copied().filter(|id| !excluded.contains(id)).collect()

@@ -110,7 +110,7 @@ async fn copy_stops_if_the_slots_of_its_source_change() {
     }
     second.call(&format!("CLUSTER SETSLOT 3300 IMPORTING {first_id}"));
     first.call(&format!("CLUSTER SETSLOT 3300 MIGRATING {second_id}; MIGRATE 127.0.0.1 {} b 0 5000", redis.ports[1]));
-    assert!(copy(redis.ports[0], node.port).failed(1).contains("FROM is moving slots"));
+    assert!(copy(redis.ports[0], node.port).failed(1).contains("FROM is migrating slots"));
     for client in [&mut second, &mut first] {
         client.call(&format!("CLUSTER SETSLOT 3300 NODE {second_id}"));
     }

@@ -43,7 +43,7 @@ pub(crate) fn checked_timeout(timeout: Duration) -> Result<Duration, Error> {
 pub(crate) fn checked_header(name: &str, text: &str) -> Result<(), Error> {
     match text.bytes().all(|byte| matches!(byte, b' '..=b'~')) {
         true => Ok(()),
-        false => Err(Error::Unusable(format!("the {name} has characters that it can't have"))),
+        false => Err(Error::Unusable(format!("the {name} has invalid characters"))),
     }
 }
 

@@ -82,7 +82,7 @@ impl std::error::Error for Failure {
 
 impl Failure {
     pub(crate) fn timeout(limit: Duration) -> Self {
-        Self { sent: true, silent: true, reason: format!("no answer within {} s", limit.as_secs_f32()), cause: None }
+        Self { sent: true, silent: true, reason: format!("no response within {} s", limit.as_secs_f32()), cause: None }
     }
 
     pub(crate) fn bad_answer(reason: impl ToString) -> Self {

@@ -45,7 +45,7 @@ impl Nodes {
             }
         }
         if urls.is_empty() {
-            return Err(Error::Unusable("no node is given".to_owned()));
+            return Err(Error::Unusable("no nodes are configured".to_owned()));
         }
         Ok(Self { urls, away: Mutex::default() })
     }
@@ -216,6 +216,6 @@ impl Tries {
     }
 
     pub(crate) fn reason(&self, node: Node) -> String {
-        self.failed.get(&node).map_or_else(|| "no answer in time".to_owned(), |failed| failed.error.to_string())
+        self.failed.get(&node).map_or_else(|| "no response in time".to_owned(), |failed| failed.error.to_string())
     }
 }

@@ -110,7 +110,7 @@ impl<'a, I: Io> Operation<'a, I> {
             let asked = keys.len();
             keys.retain(|key| !found.contains_key(key));
             if keys.len() == asked {
-                return Err(Error::BadAnswer("it shows none of the keys that were asked for".to_owned()));
+                return Err(Error::BadAnswer("it has none of the requested keys".to_owned()));
             }
         }
         Ok(found)
@@ -207,9 +207,9 @@ impl<'a, I: Io> Operation<'a, I> {
     async fn read_to_merge(&mut self, key: &str, wait: Option<Duration>) -> Result<Siblings, Error> {
         let shown: Vec<Siblings> = self.read_once(READ.to_owned(), &[key.to_owned()], wait).await?;
         let [siblings] = <[_; 1]>::try_from(shown)
-            .map_err(|shown| Error::BadAnswer(format!("it shows {} keys, asked for one", shown.len())))?;
+            .map_err(|shown| Error::BadAnswer(format!("it has {} keys instead of one", shown.len())))?;
         if siblings.key != key {
-            return Err(Error::BadAnswer("it shows another key than was asked for".to_owned()));
+            return Err(Error::BadAnswer("it has a different key than the requested one".to_owned()));
         }
         if siblings.left_out > 0 {
             return Err(Error::SiblingsLeftOut { key: siblings.key, left_out: siblings.left_out });
@@ -268,7 +268,7 @@ impl<'a, I: Io> Operation<'a, I> {
         };
         let Some(context) = answer.header(CONTEXT) else {
             let url = self.settings.nodes.url(node);
-            return Err(Error::BadAnswer(format!("the one of {url} has no causal context")));
+            return Err(Error::BadAnswer(format!("the response of {url} has no causal context")));
         };
         *self.session = SessionState::new(node, context, &deferred);
         Ok(answer)
@@ -306,6 +306,6 @@ fn new_idempotency_key() -> Result<String, Error> {
     let mut bytes = [0; 16];
     match getrandom::fill(&mut bytes) {
         Ok(()) => Ok(format!("{:032x}", u128::from_be_bytes(bytes))),
-        Err(error) => Err(Error::Unusable(format!("the system gives no random bits: {error}"))),
+        Err(error) => Err(Error::Unusable(format!("can't get random bytes from the system: {error}"))),
     }
 }

@@ -220,7 +220,12 @@ impl<Body> Watching<Body> {
         }
         // This counts as a failed attempt, so that a pause precedes the next request.
         self.source = None;
-        self.failed(node, AttemptError::Failure(Failure::bad_answer("the watch broke off")), io.now(), Duration::ZERO);
+        self.failed(
+            node,
+            AttemptError::Failure(Failure::bad_answer("the watch was interrupted")),
+            io.now(),
+            Duration::ZERO,
+        );
         Ok(None)
     }
 }

@@ -148,7 +148,7 @@ fn majority_needs_ordered_databases_and_three_nodes() {
     assert!(load(&with("8000,8001,8002", "all")).unwrap().ordered.unwrap().needs_majority);
     assert!(problems(&with("8000,8001", "all"))[0].contains("fewer than three nodes"));
     for databases in ["", "none"] {
-        assert!(problems(&with("8000,8001,8002", databases))[0].contains("CAUSEWAY_REDIS_ORDERED beside it"));
+        assert!(problems(&with("8000,8001,8002", databases))[0].contains("CAUSEWAY_REDIS_ORDERED to be set, too"));
     }
 }
 

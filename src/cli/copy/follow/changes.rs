@@ -94,7 +94,7 @@ impl AnnouncedChanges {
 
     /// Collects announcements until the connection fails. It keeps sending `PING`, and reads the announcements that precede each reply.
     pub(super) async fn listen(&self, mut client: RedisClient) -> Result<Infallible, CliError> {
-        let silent = |_| CliError::Failed(format!("FROM is silent for {PING_TIMEOUT:?}"));
+        let silent = |_| CliError::Failed(format!("FROM has sent nothing for {PING_TIMEOUT:?}"));
         loop {
             let mut reply = timeout(PING_TIMEOUT, client.ask(&[b"PING"])).await.map_err(silent)??;
             loop {

@@ -60,7 +60,7 @@ impl TargetMirror<'_> {
 
     async fn complete_comparison(&mut self) -> Result<(), CliError> {
         if self.is_comparing() {
-            output::note("all keys must be compared first, which may take long; a second signal gives up");
+            output::note("all keys must be compared first, which may take long; press Ctrl-C again to abort");
         }
         while self.is_comparing() {
             self.advance().await?;
@@ -138,7 +138,9 @@ impl TargetMirror<'_> {
         let (here, _) = lasting_keys(&mut transfer.source).await?;
         let (there, evicted) = lasting_keys(&mut transfer.target).await?;
         if evicted > evicted_before {
-            return Ok(Some(format!("TO is full, and has evicted keys: go on only if database {number} is a cache")));
+            return Ok(Some(format!(
+                "TO is full, and has evicted keys: continue only if database {number} is a cache"
+            )));
         }
         if let Some((here, there)) = here.zip(there).filter(|(here, there)| has_all_keys && here != there) {
             return Ok(Some(format!("database {number} has {here} keys without an expiry at FROM, but {there} at TO")));

@@ -107,7 +107,7 @@ impl<'a> TargetMirror<'a> {
             } else {
                 self.databases.entry(number).or_default().with_field_expiry = found.with_field_expiry;
                 if was_refused.contains_key(&number) {
-                    self.changes.lose("a database was refused for a while");
+                    self.changes.lose("a database was rejected for a while");
                 }
             }
         }
@@ -265,9 +265,9 @@ impl<'a> TargetMirror<'a> {
         }
         let behind = counted(keys as u64, "key");
         let state = if self.scans.front().is_some_and(|scan| scan.is_of_target) {
-            format!("checking: {} of TO so far; let the writers go on", counted(self.scanned_at_target, "key"))
+            format!("checking: {} of TO so far; keep the writers running", counted(self.scanned_at_target, "key"))
         } else if self.is_comparing() {
-            format!("copying: {} so far; let the writers go on", counted(self.scanned_at_source, "key"))
+            format!("copying: {} so far; keep the writers running", counted(self.scanned_at_source, "key"))
         } else if self.wait_for_target_peers(2 * TURN).await? {
             format!(
                 "following: {behind} behind; to finish, stop the writers and press Ctrl-C; the rest takes about {} s",

@@ -104,7 +104,7 @@ async fn open(job: &CopyJob, mut servers: CopyServers) -> Result<(CopyServers, R
     separation::check(*relation, source, target, target_info.is_node()).await?;
     if source_info.process().is_some() && source_info.process() == target_info.process() {
         return Err(CliError::Usage(
-            "--follow needs two servers, because FROM would announce the writes of the copy".to_owned(),
+            "--follow needs two servers, because FROM would report the writes of the copy".to_owned(),
         ));
     }
     // Reject a source that lags behind: `--take-over` would delete the target's keys that the source has not received yet.
@@ -117,7 +117,7 @@ async fn open(job: &CopyJob, mut servers: CopyServers) -> Result<(CopyServers, R
 async fn subscribe(job: &CopyJob, source: &CopySide, info: &ServerInfo) -> Result<RedisClient, CliError> {
     changes::subscribe(source, info, job.selection.as_ref().map(KeySelection::text)).await?.map_err(|why| {
         CliError::Failed(format!(
-            "FROM can't announce changes, for which it needs PING, HELLO 3 and CLIENT TRACKING: {why}. Allow these, or stop its writers \
+            "FROM can't report changes, for which it needs PING, HELLO 3 and CLIENT TRACKING: {why}. Allow these, or stop its writers \
              and copy without --follow"
         ))
     })
@@ -150,7 +150,7 @@ async fn follow(
         AnnouncedChanges::new(arguments.max_behind.unwrap_or(MAX_BEHIND).as_u64(), servers.slots.common.clone());
     if servers.source_info.is_replica() {
         output::note(
-            "FROM is a replica: the end waits for a ping of its master, and can't see a delay of its link; prefer the master",
+            "FROM is a replica: the final sync waits for a ping from its master, and can't detect replication lag; prefer the master",
         );
     }
     let copying = async {
@@ -196,7 +196,9 @@ async fn keep_current(mirror: &mut TargetMirror<'_>, end: &EndRequest) -> Result
 fn report(problems: &[String], end: &EndRequest) -> Result<(), CliError> {
     if problems.is_empty() {
         let seconds = end.get().map_or(0.0, |asked| asked.elapsed().as_secs_f64());
-        return output::line(format_args!("FROM was quiet, and TO has it all; the end took {seconds:.1} s"));
+        return output::line(format_args!(
+            "FROM was idle, and TO has all its data; the final sync took {seconds:.1} s"
+        ));
     }
     // The exit code must show the failure, even if the output is closed.
     let _ = output::line(problems.join("\n"));

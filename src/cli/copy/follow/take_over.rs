@@ -61,14 +61,14 @@ async fn check_quiet(job: &CopyJob, servers: &mut CopyServers) -> Result<(), Cli
             Ok(announcements) => announcements,
             Err(why) => {
                 output::note(format_args!(
-                    "TO can't announce changes, so the command can't check that no client writes there: {why}"
+                    "TO can't report changes, so the command can't check that no client writes there: {why}"
                 ));
                 return Ok(());
             }
         };
         let changes = AnnouncedChanges::new(MAX_BEHIND.as_u64(), servers.slots.common.clone());
         tokio::select! {
-            Err(_) = changes.listen(announcements) => return Err(CliError::Failed("TO has stopped announcing changes".to_owned())),
+            Err(_) = changes.listen(announcements) => return Err(CliError::Failed("TO has stopped reporting changes".to_owned())),
             () = async { sleep(WATCH_TIME).await; changes.catch_up().await } => {}
         }
         if let Some(key) = written_key(job, servers, changes.take()).await? {

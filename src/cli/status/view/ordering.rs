@@ -30,7 +30,7 @@ impl StatusOrdered {
             all if all.len() == DATABASES.len() => "all databases".to_owned(),
             several => format!("databases {}", Vec::from_iter(several.iter().map(u32::to_string)).join(", ")),
         };
-        format!("{databases} (writes need {} majority)", if self.majority { "a" } else { "no" })
+        format!("{databases} (writes need {} quorum)", if self.majority { "a" } else { "no" })
     }
 }
 

@@ -64,12 +64,12 @@ fn status_has_one_line_per_node_and_link() {
         "",
         "NODE|STATE|VERSION|KEYS|CONFLICTS|DISK|AWAITING EARLIER|AWAITING DISK|REPORTED|ADDRESS",
         "0|up|0.1.0|12|1|1.5 MiB|0 writes|0|now|(this one)",
-        "1|away 37 s|0.1.0|12|1|1.5 MiB|0 writes|0|37 s ago|http://node1:7000",
-        "?|away 37 s|-|-|-|-|-|-|never|http://node2:7000",
+        "1|unreachable 37 s|0.1.0|12|1|1.5 MiB|0 writes|0|37 s ago|http://node1:7000",
+        "?|unreachable 37 s|-|-|-|-|-|-|never|http://node2:7000",
         "",
         "FROM|TO|STATE|UNDELIVERED|OLDEST|LATENCY p50 / p99|REPORTED|WHY",
-        "0|1|away 37 s|12 writes, 23.4 KiB|5 min|-|now|refused",
-        "0|2|away 37 s|1 write, 2.0 KiB|5 min|-|now|refused",
+        "0|1|unreachable 37 s|12 writes, 23.4 KiB|5 min|-|now|refused",
+        "0|2|unreachable 37 s|1 write, 2.0 KiB|5 min|-|now|refused",
         "1|0|was up|-|-|1.2 / 3.5 ms|37 s ago",
     ];
     assert_eq!(tables(None), expected);
@@ -80,7 +80,7 @@ fn one_way_cut_is_shown() {
     let shown = tables(Some("2026-11-24T14:09:23.000Z"));
     assert_eq!(shown[4], "1|up|0.1.0|12|1|1.5 MiB|0 writes|0|now|http://node1:7000");
     assert_eq!(shown[8], "0|1|up, one way|-|-|1.2 / 3.5 ms|now");
-    assert_eq!(shown[10], "1|0|away 37 s|12 writes, 23.4 KiB|5 min|-|now|refused");
+    assert_eq!(shown[10], "1|0|unreachable 37 s|12 writes, 23.4 KiB|5 min|-|now|refused");
 }
 
 #[test]
@@ -97,7 +97,7 @@ fn state_transfer_is_shown_on_sender_and_receiver() {
     filled["catching_up"] = transfer(0, None);
     let text = printed(&cluster(&[facts(&[way]), filled]));
     assert!(text.contains("  catching up from 0, 25 %  "), "{text}");
-    assert!(text.contains("  whole state, 25 %, 90 s left  "), "{text}");
+    assert!(text.contains("  state transfer, 25 %, 90 s left  "), "{text}");
 }
 
 #[test]
@@ -117,7 +117,7 @@ fn duplicate_id_is_shown_from_any_fresh_report() {
         let state = |line: &str| line.split("  ").filter(|cell| !cell.is_empty()).nth(1).unwrap().trim().to_owned();
         printed(cluster).lines().skip(3).take(2).map(state).collect::<Vec<_>>()
     };
-    assert_eq!(states(&cluster), ["two processes", "up"]);
+    assert_eq!(states(&cluster), ["duplicate id", "up"]);
     let mut old = cluster;
     old["nodes"][1]["age_ms"] = json!(60_000);
     assert_eq!(states(&old), ["up", "up"], "who says so has not been heard for long");
@@ -135,7 +135,7 @@ fn voters_are_those_that_the_primary_reports() {
     let follower = member("led", Some(1), &[0, 1]);
     let reports = [follower.clone(), member("led", Some(1), &[0, 1, 2]), follower, member("cut-off", None, &[0])];
     let text = printed(&cluster(&reports));
-    let expected = "\n\nordered: database 2 (writes need a majority)\nprimary: node 1\n\
+    let expected = "\n\nordered: database 2 (writes need a quorum)\nprimary: node 1\n\
                     voters: nodes 0, 1 and 2 (term 4)\nnot voting yet: node 3";
     assert!(text.ends_with(expected), "{text}");
 }

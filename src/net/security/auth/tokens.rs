@@ -119,8 +119,8 @@ pub enum InvalidTokens {
     #[error("has more than {MAX_TOKENS} tokens")]
     TooMany,
     #[error(
-        "has a clear token in line {0}, but may have only hashes: delete that line, and add tokens with 'causeway token \
-         --add-to FILE'"
+        "has a plaintext token in line {0}, but may have only hashes: delete that line, and add tokens with 'causeway \
+         token --add-to FILE'"
     )]
     ClearToken(usize),
     #[error("has {what} in line {line}")]

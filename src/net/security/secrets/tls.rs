@@ -78,7 +78,7 @@ pub fn start_tls(files: TlsFiles, material: Arc<TlsMaterial>, gauges: &FileGauge
         return tls;
     }
     let started = unix_time();
-    log_material("this node speaks TLS", &material);
+    log_material("this node uses TLS", &material);
     expiry.set(&material);
     let current = tls.clone();
     let read = move || read_replacement(&files, &current.material());
@@ -114,7 +114,7 @@ impl ExpiryMetrics {
     pub(super) fn register(registry: &Registry) -> Self {
         let time = gauge(
             "causeway_tls_certificate_expires_timestamp_seconds",
-            "When the first certificate of the node's chain and trusted authorities expires, as Unix time; 0 without one.",
+            "When the first certificate of the node's chain and trusted CAs expires, as Unix time; 0 without one.",
             registry,
         );
         let help = "1 for the certificate that expires first.";

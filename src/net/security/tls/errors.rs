@@ -37,11 +37,11 @@ fn tls_cause<'a>(error: &'a (dyn std::error::Error + 'static)) -> Option<&'a Err
 pub(super) fn certificate_fault(why: &CertificateError, ca_setting: &str) -> String {
     match why {
         CertificateError::UnknownIssuer => format!(
-            "is not from a trusted authority: add the certificate of its authority to {ca_setting}, and put any \
-             intermediates after the certificate in its own file"
+            "is not from a trusted CA: add the certificate of its CA to {ca_setting}, and put any intermediates after \
+             the certificate in its own file"
         ),
         CertificateError::BadSignature => format!(
-            "is from another authority with the name of a trusted one: put the one that signed it into {ca_setting}"
+            "is from a different CA that has the name of a trusted one: put the one that signed it into {ca_setting}"
         ),
         CertificateError::ExpiredContext { not_after, .. } => {
             format!("expired at {}: renew it, or correct this machine's clock", shown_time(not_after.as_secs() as i64))
@@ -85,15 +85,15 @@ fn wrong_name(expected: &str, presented: &[String]) -> String {
 fn broken_rule(name: &str) -> String {
     let fault = match name {
         "CaUsedAsEndEntity" => {
-            "is that of an authority (CA:TRUE), as 'openssl req -x509' makes it: let the authority issue one for the \
-             host, with CA:FALSE, or use 'causeway init'"
+            "is a CA certificate (CA:TRUE), as 'openssl req -x509' makes it: let the CA issue one for the host, with \
+             CA:FALSE, or use 'causeway init'"
         }
         "UnsupportedCertVersion" => {
             "is X.509 version 1, as 'openssl x509 -req' makes it without extensions: issue it with a subjectAltName"
         }
-        "EndEntityUsedAsCa" => "has an intermediate that is no authority: issue the intermediate with CA:TRUE",
-        "PathLenConstraintViolated" => "has more intermediates than pathlen allows: let a higher authority issue it",
-        "NameConstraintViolation" => "has a name that its authority may not certify: use another name or authority",
+        "EndEntityUsedAsCa" => "has an intermediate that is not a CA: issue the intermediate with CA:TRUE",
+        "PathLenConstraintViolated" => "has more intermediates than pathlen allows: let a higher CA issue it",
+        "NameConstraintViolation" => "has a name that its CA may not certify: use another name or CA",
         "UnsupportedCriticalExtension" => "has an unknown critical extension: issue it without that extension",
         _ => return format!("breaks a rule of X.509 ({name}): issue it again, for example with 'causeway init'"),
     };
@@ -110,12 +110,12 @@ fn explain_alert(alert: AlertDescription) -> String {
                 .to_owned();
         }
         AlertDescription::UnknownCA | AlertDescription::DecryptError => {
-            "is not from an authority that it trusts: add that authority to its CAUSEWAY_TLS_CA_FILE"
+            "is not from a CA that it trusts: add that CA to its CAUSEWAY_TLS_CA_FILE"
         }
         AlertDescription::CertificateExpired => "has expired or is not valid yet: renew it, or correct the clocks",
         AlertDescription::UnsupportedCertificate => &format!("lacks clientAuth: {BOTH_PURPOSES}"),
         AlertDescription::BadCertificate | AlertDescription::CertificateUnknown => {
-            "is malformed or that of an authority (CA:TRUE): issue one for this host, as 'causeway init' does"
+            "is malformed or a CA certificate (CA:TRUE): issue one for this host, as 'causeway init' does"
         }
         other => {
             return format!(
@@ -124,5 +124,5 @@ fn explain_alert(alert: AlertDescription) -> String {
             );
         }
     };
-    format!("it refuses the caller's certificate, which {fault}")
+    format!("it rejects the caller's certificate, which {fault}")
 }

@@ -49,7 +49,7 @@ impl TlsMaterial {
         });
         let trusted = self.authorities.iter().flat_map(|authorities| authorities.certificates.iter().zip(1..));
         let trusted = trusted.map(|(certificate, number)| {
-            let name = format!("the authority {} in {CA_SETTING}", label(certificate, number));
+            let name = format!("the CA {} in {CA_SETTING}", label(certificate, number));
             dated(certificate, name, "replace it, or remove it if no node needs it")
         });
         chain.chain(trusted).flatten()

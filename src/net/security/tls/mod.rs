@@ -163,7 +163,7 @@ pub fn certificates(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, InvalidT
 fn describe_pem_error(error: &pem::Error) -> &'static str {
     match error {
         pem::Error::MissingSectionEnd { .. } => "a section has no END line",
-        pem::Error::IllegalSectionStart { .. } => "a BEGIN line is not alone on its line, or is cut short",
+        pem::Error::IllegalSectionStart { .. } => "a BEGIN line is not alone on its line, or is truncated",
         pem::Error::Base64Decode(_) => "the text between BEGIN and END is not base64",
         pem::Error::NoItemsFound => "there is no section of that kind",
         _ => "it can't be read",
@@ -194,7 +194,7 @@ impl TlsMaterial {
         {
             warnings.push(format!(
                 "this node's own certificate fails verification against {CA_SETTING}: it {}. Nodes that have the same \
-                 authorities will refuse it",
+                 CAs will reject it",
                 errors::certificate_fault(&why, CA_SETTING)
             ));
         }
@@ -205,7 +205,7 @@ impl TlsMaterial {
 /// Formats a Unix time in seconds.
 fn shown_time(at: i64) -> String {
     let at = std::time::UNIX_EPOCH.checked_add(std::time::Duration::from_secs(at.max(0).unsigned_abs()));
-    at.map_or_else(|| "a time far away".to_owned(), |at| humantime::format_rfc3339_seconds(at).to_string())
+    at.map_or_else(|| "a time out of range".to_owned(), |at| humantime::format_rfc3339_seconds(at).to_string())
 }
 
 /// Whether an error is about a certificate's dates. [`TlsMaterial::warnings`] has separate warnings for those.

@@ -51,7 +51,7 @@ const MAX_CHECKED_RECORDS: usize = 1_024;
 
 /// No thread of the read pool became free in time. Nothing changed.
 #[derive(Debug, thiserror::Error)]
-#[error("the disk does not answer this node's reads in time")]
+#[error("the disk does not complete this node's reads in time")]
 pub struct ReadPoolFull;
 
 pub struct DiskReads {

@@ -150,7 +150,7 @@ impl TransferReceiver {
                 if let Some(mut open) = self.try_open()
                     && let Some(OpenTransfer { progress: TransferProgress { peer, keys, .. }, .. }) = *open
                 {
-                    tracing::warn!(%peer, keys, "a state transfer was dropped: the disk has no room for it");
+                    tracing::warn!(%peer, keys, "a state transfer was aborted: the disk has no space for it");
                     self.close(&mut open);
                 }
                 true
@@ -312,7 +312,7 @@ impl TransferReceiver {
         if incoming.lacked.as_ref().is_some_and(|lacked| view.ancestry.includes(&view.vector, lacked)) {
             tracing::info!(%peer, keys, "a state transfer is not needed any more: its ops arrived in another way");
         } else if self.idle_time() >= ABANDONED {
-            tracing::warn!(%peer, keys, "a state transfer stalled and was dropped");
+            tracing::warn!(%peer, keys, "a state transfer stalled and was aborted");
         } else {
             return;
         }

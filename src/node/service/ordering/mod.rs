@@ -61,7 +61,7 @@ impl RunnerSlot {
 pub enum OrderRefusal {
     #[error(transparent)]
     Unwritable(#[from] SubmitError),
-    #[error("no majority of the nodes follows a primary (CAUSEWAY_REDIS_ORDERED_MAJORITY)")]
+    #[error("there is no quorum: no majority of the nodes follows a primary (CAUSEWAY_REDIS_ORDERED_MAJORITY)")]
     NoMajority,
     #[error("this node is new, has no primary, and still lacks the writes of a peer")]
     Joining,

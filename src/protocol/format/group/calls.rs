@@ -12,7 +12,7 @@ use crate::format::forwarding::{BatchOutcome, ForwardedBatch};
 use crate::format::{FormatError, dto};
 
 const REQUEST: &str = "call to a member of the group";
-const ANSWER: &str = "answer of a member of the group";
+const ANSWER: &str = "response of a member of the group";
 const VERSION: u8 = 1;
 
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]

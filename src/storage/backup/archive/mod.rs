@@ -149,7 +149,7 @@ impl Archive {
     }
 
     fn no_chain(&self) -> BackupError {
-        BackupError::incomplete(&self.directory, "has no whole backup of 'causeway backup --follow'")
+        BackupError::incomplete(&self.directory, "has no complete backup from 'causeway backup --follow'")
     }
 }
 

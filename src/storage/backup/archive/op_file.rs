@@ -25,7 +25,7 @@ impl OpFileReader {
         let mut frames = OpFileFrames::open(existing(path)?)?;
         match frames.next()? {
             Some(OpFileFrame::Head(head)) => Ok(Self { bytes: frames.position, frames, head, has_ended: false }),
-            _ => Err(BackupError::incomplete(&frames.path, "is damaged or cut short: it lacks its head")),
+            _ => Err(BackupError::incomplete(&frames.path, "is damaged or truncated: it lacks its head")),
         }
     }
 

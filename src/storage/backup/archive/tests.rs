@@ -120,7 +120,7 @@ fn each_changed_or_lost_byte_of_a_finished_file_is_named() {
     }
     let error = restored(&directory, RestorePoint::Before(dot(4))).unwrap_err();
     assert!(
-        error.contains("0000000003.ops is cut short") && error.contains("--until 1970-01-01T00:00:00.003Z"),
+        error.contains("0000000003.ops is truncated") && error.contains("--until 1970-01-01T00:00:00.003Z"),
         "{error}"
     );
     assert_eq!(restored(&directory, RestorePoint::Until(WallMs(3))), Ok(3));
@@ -147,7 +147,7 @@ fn older_chain_replaces_a_damaged_backup_unless_a_gap_lies_between() {
         fs::File::options().write(true).open(open(&directory).path(number, BACKUP)).unwrap().set_len(30).unwrap()
     };
     cut(4);
-    assert!(faults(&directory).contains("0000000004.backup.zst is damaged or cut short"));
+    assert!(faults(&directory).contains("0000000004.backup.zst is damaged or truncated"));
     assert_eq!(restored(&directory, LAST), Ok(7));
     writer.restart_at(&answer(9, "")).unwrap();
     let chain = begin_chain(&mut writer, 9);

@@ -115,7 +115,7 @@ impl ArchiveWalk<'_> {
 fn check_follows(previous: &OpFileReader, next: &OpFileReader) -> Result<(), BackupError> {
     if previous.bytes < next.head.previous_bytes {
         let problem =
-            format!("is cut short: only {} of its {} bytes are whole", previous.bytes, next.head.previous_bytes);
+            format!("is truncated: only {} of its {} bytes are intact", previous.bytes, next.head.previous_bytes);
         return Err(BackupError::incomplete(&previous.frames.path, problem));
     }
     if next.head.follows && next.head.start != previous.head.start {

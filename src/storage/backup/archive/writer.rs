@@ -198,7 +198,7 @@ impl ArchiveWriter {
         let mut flushes = Vec::new();
         for op in answer.ops.decoded() {
             let op = op.map_err(|error| {
-                BackupError::incomplete(directory, format!("needs a follower of the nodes' release: {error}"))
+                BackupError::incomplete(directory, format!("needs a backup agent of the nodes' release: {error}"))
             })?;
             ranges.entry(op.dot.origin).or_insert((op.dot, 0)).1 = op.dot.counter;
             flushes.extend(KeyDeletes::of_flush(&op));

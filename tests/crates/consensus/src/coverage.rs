@@ -113,13 +113,13 @@ const OF_FAULTS: &[&str] = &[
 /// Words of the product's log, and the situation that they show. No verdict depends on them.
 pub(crate) const LOGGED: [(&str, &str); 10] = [
     ("more voters reach that node", "handover: serves fewer"),
-    ("joins another group", "group left for a rival"),
-    ("leaves its group", "doomed group left"),
-    ("founds a group", "group founded"),
-    ("because its disk takes no writes", "handover: hung disk"),
-    ("does not take its writes", "handover: writes not taken"),
-    ("because it stops", "handover: stop"),
-    ("because it drains", "handover: unfit"),
+    ("joins another Raft group", "group left for a rival"),
+    ("leaves its Raft group", "doomed group left"),
+    ("creates a Raft group", "group founded"),
+    ("because its disk accepts no writes", "handover: hung disk"),
+    ("does not accept its writes", "handover: writes not taken"),
+    ("because it is stopping", "handover: stop"),
+    ("because it is draining", "handover: unfit"),
     ("don't reach it", "handover: not reached"),
     ("another CAUSEWAY_PEERS", "handover: other list"),
 ];

@@ -199,7 +199,7 @@ impl Process {
 
     pub(crate) fn has_raft_ended(&self) -> bool {
         let Some(group) = self.group.get().filter(|_| recorder::has_rolled_back()) else { return false };
-        group.views().borrow().status.obstacle.as_ref().is_some_and(|text| text.starts_with("Raft has ended"))
+        group.views().borrow().status.obstacle.as_ref().is_some_and(|text| text.starts_with("Raft has stopped"))
     }
 
     pub(crate) fn is_removed(&self) -> bool {

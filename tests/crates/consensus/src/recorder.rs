@@ -21,7 +21,7 @@ pub(crate) type Millis = u64;
 
 /// The product logs an error with one of these words only if it has a bug, or if a disk has lost or changed synced data. No
 /// simulated disk does that.
-const BUG_WORDS: [&str; 2] = ["Raft has ended", "DAMAGED"];
+const BUG_WORDS: [&str; 2] = ["Raft has stopped", "DAMAGED"];
 
 #[derive(Default)]
 pub(crate) struct Record {
@@ -180,7 +180,7 @@ impl Subscriber for LogReader {
         say(|| format!("logs: {line}"));
         if event.metadata().target().starts_with("causeway") {
             LOGGED.iter().for_each(|(words, situation)| count_if(line.contains(words), situation));
-            let has_raft_failed = has_rolled_back() && line.starts_with("Raft has ended");
+            let has_raft_failed = has_rolled_back() && line.starts_with("Raft has stopped");
             if !has_raft_failed && BUG_WORDS.iter().any(|words| line.contains(words)) {
                 violate("no-panic", line);
             }

@@ -217,7 +217,10 @@ impl Cluster {
     /// Returns the nodes that ask the operator to end a group.
     fn advised_nodes(&self) -> NodeSet {
         let obstacle = |node: usize| self.machines[node].process()?.group().views().borrow().status.obstacle.clone();
-        self.list.iter().filter(|node| obstacle(*node).is_some_and(|text| text.contains("End one of them"))).collect()
+        self.list
+            .iter()
+            .filter(|node| obstacle(*node).is_some_and(|text| text.contains("Dissolve one of them")))
+            .collect()
     }
 
     fn play_until_formed(&mut self) {

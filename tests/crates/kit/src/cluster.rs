@@ -153,7 +153,7 @@ impl Cluster {
 
     /// Returns how often a node has found a peer unreachable.
     pub fn times_unreachable(&self) -> usize {
-        self.nodes.iter().map(|node| node.times_logged(" is away")).sum()
+        self.nodes.iter().map(|node| node.times_logged(" is unreachable")).sum()
     }
 
     pub fn api(&self, node: usize) -> &Api {

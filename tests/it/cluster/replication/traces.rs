@@ -162,8 +162,8 @@ async fn trace_survives_writer_crash() {
     for (service, name) in whole {
         assert_eq!(one(&trace, service, name).parent_id, write.span_id);
     }
-    process.until_logged("peer node1 is away").await;
-    process.until_logged("peer node1 is back after").await;
+    process.until_logged("peer node1 is unreachable").await;
+    process.until_logged("peer node1 is reachable again after").await;
 }
 
 /// node0 and node2 can't reach each other, so node1 forwards the op.

@@ -100,7 +100,7 @@ async fn commands_verify_nodes_by_authority_or_own_certificate() {
     assert_eq!(run(&with_option).printed(), "value");
     assert_eq!(run_with_variables(&get, &[("CAUSEWAY_TLS_CA_FILE", trusted)]).printed(), "value");
     let refused = run_with_variables(&get, &[("CAUSEWAY_TLS_CA_FILE", stranger.to_str().unwrap())]).failed(3);
-    assert!(refused.contains("its certificate is not from a trusted authority"), "{refused}");
+    assert!(refused.contains("its certificate is not from a trusted CA"), "{refused}");
     for none in
         [&[][..], &[("CAUSEWAY_TLS_CA_FILE", "")], &[("CAUSEWAY_TLS_CA_FILE", world.files.key.to_str().unwrap())]]
     {
@@ -200,11 +200,11 @@ async fn first_expiry_of_chain_and_authorities_is_named() {
     expect_first("the issuer 'sales' in this node's chain", 2 * DAY).await;
 
     world.files.trust(&[&world.authority, &world.authority.intermediate("old", DAY)]);
-    expect_first("the authority 'old' in CAUSEWAY_TLS_CA_FILE", DAY).await;
+    expect_first("the CA 'old' in CAUSEWAY_TLS_CA_FILE", DAY).await;
 
     // The node reads the file within two seconds, and must notice the expiry without another change.
     world.files.trust(&[&world.authority, &world.authority.intermediate("brief", Duration::from_secs(4))]);
-    node.until_logged("the authority 'brief' in CAUSEWAY_TLS_CA_FILE has EXPIRED").await;
+    node.until_logged("the CA 'brief' in CAUSEWAY_TLS_CA_FILE has EXPIRED").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

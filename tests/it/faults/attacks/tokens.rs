@@ -262,7 +262,7 @@ async fn token_rotation_fails_no_write() {
     assert_eq!(world.ask(Some(&world.shop.token), "GET", "/read?key=cart/1", None).await.status, 401);
     // An invalid file is ignored and logged.
     fs::write(&world.path, &next.token).unwrap();
-    let said = "the file with the tokens of clients has a clear token in line 1";
+    let said = "the file with the tokens of clients has a plaintext token in line 1";
     world.node.until_logged(said).await;
     with_next.go_on().await;
     with_next.stop().await;

@@ -284,7 +284,7 @@ async fn damage_at_start_prints_a_working_remedy() {
             let log = node.log();
             let line = log.lines().rfind(|line| line.contains("is damaged"));
             let line = line.unwrap_or_else(|| panic!("{what}: {log}"));
-            assert!(line.contains(named) && line.contains("move the directory away"), "{what}: {line}");
+            assert!(line.contains(named) && line.contains("move the directory elsewhere"), "{what}: {line}");
             assert_eq!(ended.and_then(|status| status.code()), Some(1), "{what}");
             fs::remove_dir_all(&data).unwrap();
             drop(node);

@@ -72,7 +72,7 @@ async fn zone_that_the_machine_lacks_is_refused() {
         let arguments = ["restore", archive, "--until", time, "--data-dir", data, "--node-id", "0"];
         run_with_variables(&arguments, &[("TZ", "Europe/Nowhere")])
     };
-    assert!(restore("2020-01-31 14:05").err.contains("lacks the zone TZ=Europe/Nowhere"));
+    assert!(restore("2020-01-31 14:05").err.contains("lacks the time zone TZ=Europe/Nowhere"));
     assert!(restore("2020-01-31 14:05+01:00").failed(1).contains("does not cover"));
     assert_eq!(restore("0s").code, Some(0));
 }

@@ -140,7 +140,7 @@ async fn private_backup_is_restored_from_a_pipe_with_the_settings_of_a_file() {
         command.args(["restore", "-", "--cluster", "shop"]).env("CAUSEWAY_CONFIG", &config);
         Run::of(command, input)
     };
-    assert!(restore(&bytes[..bytes.len() - 1]).failed(1).contains("cut short"));
+    assert!(restore(&bytes[..bytes.len() - 1]).failed(1).contains("truncated"));
     assert_eq!(found(&data).await.unwrap(), None);
     assert!(restore(&bytes).printed().contains("node 7 of cluster 'shop'"));
     let restored = on(&data, 7).with("CAUSEWAY_CLUSTER", "shop").start_ready().await;
@@ -182,7 +182,7 @@ async fn existing_files_and_directories_are_not_overwritten() {
     let file = directory.path().join("file");
     fs::write(&file, "precious").unwrap();
     let message = ask(port, &["backup", text(&file)]).failed(2);
-    assert!(message.contains("is there already; --force replaces it"), "{message}");
+    assert!(message.contains("already exists; --force replaces it"), "{message}");
     assert_eq!(fs::read_to_string(&file).unwrap(), "precious");
     ask(port, &["backup", "--force", text(&file)]).printed();
     run(&["backup", "--check", text(&file)]).printed();
@@ -191,7 +191,7 @@ async fn existing_files_and_directories_are_not_overwritten() {
     fs::write(&unfinished, "half").unwrap();
     let other = directory.path().join("other");
     let message = ask(port, &["backup", text(&other)]).failed(2);
-    assert!(message.contains("other.unfinished is there: "), "{message}");
+    assert!(message.contains("other.unfinished exists: "), "{message}");
     ask(port, &["backup", "--force", text(&other)]).printed();
     assert!(!unfinished.exists());
 
@@ -231,11 +231,11 @@ async fn failed_backup_leaves_no_file() {
     let directory = TempDir::new().unwrap();
     let file = directory.path().join("file");
     let [nobody] = free_ports();
-    assert!(ask(nobody, &["backup", text(&file)]).failed(3).contains("no answer from"));
+    assert!(ask(nobody, &["backup", text(&file)]).failed(3).contains("no response from"));
     let stranger = super::stranger("200 OK\r\ncontent-type: text/html", "<h1>hello</h1>");
-    assert!(ask(stranger, &["backup", text(&file)]).failed(3).contains("not the answer of a node"));
+    assert!(ask(stranger, &["backup", text(&file)]).failed(3).contains("not a Causeway response"));
     let short = super::stranger("200 OK\r\ncontent-type: application/vnd.causeway.backup", "");
-    assert!(ask(short, &["backup", text(&file)]).failed(1).contains("backup is cut short: 0 bytes"));
+    assert!(ask(short, &["backup", text(&file)]).failed(1).contains("backup is truncated: 0 bytes"));
     assert_eq!(fs::read_dir(directory.path()).unwrap().count(), 0);
     assert!(run(&["restore", text(&file), "--data-dir", "x", "--node-id", "0"]).failed(3).contains("No such file"));
     assert!(run(&["backup", "--check", text(&file)]).failed(3).contains("No such file"));
@@ -257,7 +257,7 @@ async fn interrupted_backup_leaves_no_file() {
         kill_process(Pid::from_child(&child), signal).unwrap();
         let output = child.wait_with_output().unwrap();
         assert_eq!(output.status.code(), Some(3));
-        assert_eq!(String::from_utf8(output.stderr).unwrap(), "causeway: stopped before the backup was whole\n");
+        assert_eq!(String::from_utf8(output.stderr).unwrap(), "causeway: stopped before the backup was complete\n");
         assert_eq!(fs::read_dir(directory.path()).unwrap().count(), 0);
         drop(connection);
     }
@@ -293,10 +293,10 @@ async fn damaged_backup_is_refused_without_writing() {
     let lost: Vec<usize> = all.iter().copied().filter(|number| *number != 2).collect();
     let newer = [&[6, 0, 0, 0][..], &causeway_protocol::format::frame::seal(9, |bytes| bytes.push(0))].concat();
     let cases: Vec<(Vec<u8>, &str)> = vec![
-        (Vec::new(), "backup is cut short: 0 bytes"),
-        (whole[..whole.len() - 1].to_vec(), "backup is cut short"),
-        (whole[..starts[3] + 100].to_vec(), "backup is cut short"),
-        (whole[..starts[last]].to_vec(), "backup is cut short"),
+        (Vec::new(), "backup is truncated: 0 bytes"),
+        (whole[..whole.len() - 1].to_vec(), "backup is truncated"),
+        (whole[..starts[3] + 100].to_vec(), "backup is truncated"),
+        (whole[..starts[last]].to_vec(), "backup is truncated"),
         (flipped(starts[2] + 5_000), "part of a backup does not match its checksum (in the part that begins at byte"),
         (flipped(10), "part of a backup does not match its checksum"),
         (of(&swapped), "its parts are not in order"),

@@ -54,14 +54,14 @@ async fn wrong_certificate_is_explained_everywhere() {
     let ours = Authority::new("ours");
     let changed = |change: fn(&mut CertificateParams)| ours.issue_with(change);
     for (issued, cause) in [
-        (changed(|params| params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained)), "an authority (CA:TRUE), as"),
+        (changed(|params| params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained)), "a CA certificate (CA:TRUE), as"),
         (changed(|params| params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth]), "lacks serverAuth"),
         (changed(|params| drop(params.subject_alt_names.remove(0))), "is for localhost, not for 127.0.0.1"),
         (changed(|params| params.subject_alt_names.clear()), "the common name does not count"),
         (changed(|params| params.not_before = date_time_ymd(4000, 1, 1)), "is not valid before 4000-01-01"),
         (ours.issue_until(2020), "at 2020-01-01T00:00:00Z: "),
-        (Authority::new("theirs").issue(), "is not from a trusted authority"),
-        (Authority::new("ours").issue(), "another authority with the name of a trusted one"),
+        (Authority::new("theirs").issue(), "is not from a trusted CA"),
+        (Authority::new("ours").issue(), "a different CA that has the name of a trusted one"),
     ] {
         let pair = Pair::start(&ours, Some(issued), "https").await;
         pair.assert_command_says(cause);

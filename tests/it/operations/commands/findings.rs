@@ -44,7 +44,7 @@ async fn ended_findings_and_primaries_are_listed_on_request() {
     assert_eq!(history().await["primaries"].as_array().unwrap().last().unwrap()["node"], primary);
     assert_eq!(api.get("/findings").await.json().get("history"), None);
     let listed = ask(port, &["status", "--history"]).printed();
-    let rows = [format!("unreachable  Node {unreachable} can't be reached"), format!("Node {primary} is the primary.")];
+    let rows = [format!("unreachable  Node {unreachable} is unreachable"), format!("Node {primary} is the primary.")];
     assert!(rows.iter().all(|row| listed.contains(row)), "{listed}");
 }
 
@@ -87,7 +87,9 @@ async fn status_begins_with_the_findings_and_check_fails_for_any() {
 #[tokio::test(flavor = "multi_thread")]
 async fn status_without_findings_shows_the_tables_and_check_gives_no_verdict() {
     let (node, _, _directory) = alone().await;
-    for (status, why) in [(StatusCode::NOT_FOUND, "answered 404"), (StatusCode::BAD_GATEWAY, "answered 502")] {
+    for (status, why) in
+        [(StatusCode::NOT_FOUND, "responded with 404"), (StatusCode::BAD_GATEWAY, "responded with 502")]
+    {
         let cluster = node.api.get("/cluster").await.body;
         let port = spawn_server(Router::new().route("/cluster", get(cluster)).fallback(status)).await;
         let text = ask(port, &["status"]).printed();

@@ -88,7 +88,7 @@ async fn status_shows_every_node_and_link() {
     cluster.api(0).set("key", "another").await;
     let one_way = async || {
         let text = status();
-        let is_told = way(&text, "0", "2").starts_with("away ") && way(&text, "2", "0") == "up, one way";
+        let is_told = way(&text, "0", "2").starts_with("unreachable ") && way(&text, "2", "0") == "up, one way";
         is_told.then_some(())
     };
     until(one_way, async || status()).await;
@@ -108,7 +108,7 @@ async fn status_watch_shows_cut_and_heal() {
     json.until(|lines| lines.len() > 1 && !is_unreachable(&lines[lines.len() - 1])).await;
     cluster.isolate(2);
     json.until(|lines| is_unreachable(&lines[lines.len() - 1])).await;
-    text.until(|lines| lines.iter().any(|line| line.contains("away "))).await;
+    text.until(|lines| lines.iter().any(|line| line.contains("unreachable "))).await;
     cluster.heal();
     json.until(|lines| !is_unreachable(&lines[lines.len() - 1])).await;
     assert!(text.lines().iter().all(|line| !line.contains('\u{1b}')), "it is no terminal: {:?}", text.lines());
@@ -150,7 +150,7 @@ async fn watch_resumes_after_a_node_crash() {
 async fn unknown_cursor_ends_the_watch() {
     let (_node, port, _directory) = alone().await;
     let message = ask(port, &["watch", "--after", "7-3.00c0ffee00c0ffee.7-0123456789abcdef"]).failed(3);
-    assert!(message.contains("/watch answered 410: "), "{message}");
+    assert!(message.contains("/watch responded with 410: "), "{message}");
     let message = ask(port, &["watch", "--after", "here"]).failed(3);
-    assert!(message.contains("/watch answered 400: "), "{message}");
+    assert!(message.contains("/watch responded with 400: "), "{message}");
 }

@@ -59,12 +59,12 @@ fn refused_init_names_the_remedy_and_changes_nothing() {
     refuses(&["--add", "0.0.0.0"], "by which other machines reach it");
     refuses(&["--add", "c", "ca.pem"], "move it away");
     refuses(&["--add", ","], "name the hosts");
-    refuses(&["--remove", "c"], "c is no member: name one of a, b");
+    refuses(&["--remove", "c"], "c is not a member: name one of a, b");
     refuses(&["--remove", "a", "b"], "one host must stay");
-    refuses(&["--replace", "a", "A"], "copy its folder to the new machine");
+    refuses(&["--replace", "a", "A"], "copy its directory to the new machine");
     refuses(&["--replace", "a", "b"], "b would be a member twice");
     refuses(&["--replace", "", "c"], "name both hosts");
-    refuses(&["--renew", "c"], "--add makes one");
+    refuses(&["--renew", "c"], "--add creates one");
     refuses(&["--renew", "--dir", "other"], "--dir must name");
     refuses(&["--install", "causeway-cluster/a", "--dir", "causeway-cluster/b"], "must name a volume");
     refuses(&["--dir", "new", "--ordered-majority", "a", "b", "c"], "add --ordered 2");
@@ -88,7 +88,7 @@ fn refused_init_names_the_remedy_and_changes_nothing() {
     fs::copy(place.path("a/node-key.pem"), place.path("ca-key.pem")).unwrap();
     refuses(&["--renew"], "does not belong");
     fs::remove_file(place.path("ca-key.pem")).unwrap();
-    refuses(&["--renew"], "put back the key");
+    refuses(&["--renew"], "restore the key");
 }
 
 #[test]
@@ -146,7 +146,7 @@ fn added_host_follows_the_addresses_of_all_hosts_or_says_that_it_cannot() {
 
     place.edit("192.0.2.1/causeway.toml", "127.0.0.1:8443", "198.51.100.1:8443");
     let notes = place.init(&["--replace", "192.0.2.2", "192.0.2.4"]).err;
-    assert!(notes.contains("own values for listen, and each new folder has the default"), "{notes}");
+    assert!(notes.contains("own values for listen, and each new directory has the default"), "{notes}");
 }
 
 /// Returns the members of a's configuration after b has left and d has joined.

@@ -41,7 +41,7 @@ fn add_to_stores_only_the_hash_and_only_in_files_with_tokens() {
         |files| place.shell(&format!("cd causeway-cluster; causeway token shop --scope read --add-to {files}"));
     let without_line_end = place.read("a/tokens").trim().to_owned();
     std::fs::write(place.path("a/tokens"), &without_line_end).unwrap();
-    assert!(add_to("a/tokens admin.token").failed(2).contains("has a clear token in line 1"));
+    assert!(add_to("a/tokens admin.token").failed(2).contains("has a plaintext token in line 1"));
     assert_eq!(place.read("a/tokens"), without_line_end);
     let token = add_to("a/tokens new ./new").printed();
     for file in ["a/tokens", "new"] {

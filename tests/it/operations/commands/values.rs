@@ -58,7 +58,7 @@ async fn output_labels_counters_bytes_and_expiries() {
     assert_eq!(printed(port, "add k2"), "1\n");
     let end = expiry(port, "k").unwrap();
     set_bytes(port, "k", &["--context", &before]);
-    assert!(ask(port, &["add", "k"]).failed(3).contains("answered 409"));
+    assert!(ask(port, &["add", "k"]).failed(3).contains("responded with 409"));
 
     assert_eq!(causeway().args(["get", "k", "--node", &port.to_string()]).output().unwrap().stdout, BYTES);
     assert_eq!(json_of(port, "get k")["left_out"], 1);

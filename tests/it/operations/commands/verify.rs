@@ -52,7 +52,7 @@ async fn unreachable_or_repeated_node_is_an_error() {
     let (_node, port, _directory) = alone().await;
     let [nobody] = free_ports();
     let message = verify(&[port, nobody], &[]).failed(3);
-    assert!(message.contains(&format!("no answer from http://127.0.0.1:{nobody}")), "{message}");
+    assert!(message.contains(&format!("no response from http://127.0.0.1:{nobody}")), "{message}");
     let message = run(&["verify", "--node", &format!("{port},localhost:{port}")]).failed(3);
     assert!(message.contains("are both node 0"), "{message}");
 }

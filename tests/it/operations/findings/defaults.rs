@@ -19,9 +19,14 @@ async fn expect_calm(node: &Process) {
     assert_eq!(node.api.status().await["ordered_differs"], json!([]));
     let status = || ask(node.port, &["status"]).printed();
     until(async || (!status().contains("primary: none")).then_some(()), async || status()).await;
-    for alarm in
-        ["http-write-to-ordered", "settings-differ", "unordered", "no ordered databases", "written apart", MISSING]
-    {
+    for alarm in [
+        "http-write-to-ordered",
+        "settings-differ",
+        "unordered",
+        "no ordered databases",
+        "written without a quorum",
+        MISSING,
+    ] {
         assert_eq!(node.times_logged(alarm), 0, "{}", node.log());
     }
 }

@@ -40,7 +40,7 @@ async fn writes_to_different_keys_leave_no_finding() {
     }
     heal(&cluster).await;
     Client::connect(ports[0]).expect("INCR there", json!([3]));
-    cluster.nodes[2].until_logged(r#"ran apart have merged","count":2"#).await;
+    cluster.nodes[2].until_logged(r#"accepted without a quorum have merged","count":2"#).await;
     cluster.until_healthy().await;
 }
 

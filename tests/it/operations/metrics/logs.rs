@@ -87,7 +87,7 @@ async fn full_delivery_buffer_and_recovery_are_logged_once() {
     node.api.until_finding_at("delivery-buffer-full", &[0]).await;
     send_push(&[1]).await;
     node.api.until_no_finding("delivery-buffer-full").await;
-    until_logged(&node, "the delivery buffer has room again").await;
+    until_logged(&node, "the delivery buffer is no longer full").await;
     assert_eq!(lines(&node, "the delivery buffer").len(), 2, "one line a change:\n{}", node.log());
     assert_eq!(scrape(&node.api).await.sum("causeway_delivery_buffer_ops"), 0.0);
 }
@@ -137,8 +137,8 @@ async fn incompatible_peer_is_refused_and_logged_once() {
         let why = refused(message::encode_push(&push, &[] as &[Vec<u8>])).await;
         assert!(why.starts_with("node 1 speaks versions 10 to 11 of the protocol, this node versions 8 to 9"), "{why}");
     }
-    until_logged(&node, "refusing a message from a peer of another version: push has version 9").await;
-    until_logged(&node, "refusing a message from a peer of another version: node 1 speaks").await;
+    until_logged(&node, "rejecting a message from a peer of another version: push has version 9").await;
+    until_logged(&node, "rejecting a message from a peer of another version: node 1 speaks").await;
     assert_eq!(lines(&node, "another version").len(), 2, "one line each:\n{}", node.log());
 }
 
@@ -152,9 +152,9 @@ async fn unreachable_peer_is_logged_once() {
         (shown.get("causeway_pushes_total", &[("outcome", "connect")]) >= 8.0).then_some(())
     };
     until(tries, async || node.log()).await;
-    assert_eq!(until_logged(&node, "is away").await["error.type"], "connect");
+    assert_eq!(until_logged(&node, "peer node1 is unreachable").await["error.type"], "connect");
     let _other = second.start_ready().await;
-    until_logged(&node, "is back after").await;
+    until_logged(&node, "is reachable again after").await;
     assert_eq!(lines(&node, "peer node1").len(), 2, "one line a change:\n{}", node.log());
 }
 
@@ -164,10 +164,15 @@ async fn peer_that_is_late_causes_a_warning_only_if_it_stays_unreachable() {
     let [lonely, _absent] = Launch::pair();
     let lonely = lonely.start_ready().await;
     let node = launch.with("CAUSEWAY_CONSOLE_URL", "http://shop.example").start_ready().await;
-    node.until_logged("peer node1 is away; it may still be starting").await;
+    node.until_logged("peer node1 is unreachable; it may still be starting").await;
     let _peer = peer.start_ready().await;
     node.until_logged("the console is at http://shop.example").await;
-    assert_eq!(node.times_logged(r#""level":"WARN""#), node.times_logged("has not answered since"), "{}", node.log());
-    lonely.until_logged("has not answered since this node's start").await;
+    assert_eq!(
+        node.times_logged(r#""level":"WARN""#),
+        node.times_logged("has been unreachable since"),
+        "{}",
+        node.log()
+    );
+    lonely.until_logged("has been unreachable since this node's start").await;
     assert_eq!(lines(&lonely, "").iter().filter(|line| line["level"] == "WARN").count(), 1);
 }

@@ -17,7 +17,7 @@ async fn flush_in_a_pipeline_has_an_op_of_its_own() {
     client.call("INCR id; RPUSH jobs d; FLUSHDB; SET other new");
     let flush = agent.last_flush().await;
     assert_eq!(agent.restored(&["--before", &flush]).await.client().call("GET id"), "42");
-    assert!(agent.undo(&[&flush]).printed().ends_with("brought back 2 keys; 1 changed since, 0 expired\n"));
+    assert!(agent.undo(&[&flush]).printed().ends_with("restored 2 keys; 1 changed since, 0 expired\n"));
     client.expect("GET id; LRANGE jobs 0 -1; GET other", json!(["42", ["a", "b", "c", "d"], "new"]));
 }
 
@@ -30,7 +30,7 @@ async fn other_deletes_of_a_transaction_stay_and_are_named() {
     let flush = agent.last_flush().await;
     let printed = agent.undo(&[&flush]).printed();
     let lines = Vec::from_iter(printed.lines().map(|line| line.split(" in database").next().unwrap()));
-    let summary = "brought back 1 key; 1 changed since, 0 expired, 3 left out";
+    let summary = "restored 1 key; 1 changed since, 0 expired, 3 left out";
     assert_eq!(lines, ["left out 'jobs'", "left out 'id'", "left out 'session'", "kept 'written'", summary]);
     assert!(printed.contains(&format!("--before {flush}")), "{printed}");
     assert_eq!(client.call("KEYS *"), json!(["back", "written"]));
@@ -45,7 +45,7 @@ async fn result_is_checked_for_the_longest_keys_that_json_escapes() {
     }
     client.call("FLUSHDB");
     let flush = agent.last_flush().await;
-    assert!(agent.undo(&[&flush]).printed().contains("brought back 3 keys"));
+    assert!(agent.undo(&[&flush]).printed().contains("restored 3 keys"));
 }
 
 async fn heal(cluster: &Cluster) {
@@ -70,7 +70,7 @@ async fn collections_come_back_without_what_another_site_has_removed() {
     }
     let flush = agent.last_flush().await;
     heal(&cluster).await;
-    assert!(agent.undo(&[&flush]).printed().ends_with("brought back 4 keys; 1 changed since, 0 expired\n"));
+    assert!(agent.undo(&[&flush]).printed().ends_with("restored 4 keys; 1 changed since, 0 expired\n"));
     let read = "LLEN jobs; LINDEX jobs 0; HKEYS hash; SMEMBERS set; EXISTS emptied; TTL renewed";
     expect_everywhere(&cluster, ports, read, json!([4_998, "000000000002", ["b"], ["b"], 0, -1])).await;
 }
@@ -97,7 +97,7 @@ async fn undo_of_one_of_two_concurrent_flushes_prints_the_command_for_both() {
         assert!(command.contains(named) && command.ends_with(other), "{command}");
     }
     let both = run(&Vec::from_iter(command.split(' ')));
-    assert!(both.code == Some(0) && both.out.starts_with("brought back 3000 keys"), "{both:?}");
+    assert!(both.code == Some(0) && both.out.starts_with("restored 3000 keys"), "{both:?}");
     expect_everywhere(&cluster, ports, "DBSIZE", json!([3_000])).await;
 }
 
@@ -153,7 +153,7 @@ async fn keys_come_back_again_after_a_restore_to_before_their_undo() {
     agent.restore_to(&node.launch.data_dir(0), &["--before", &mark]).printed();
     node.process = node.launch.start_ready().await;
     agent.until_current().await;
-    assert_eq!(agent.undo(&[&flush, "--allow-gaps"]).printed(), "brought back 2 keys; 0 changed since, 0 expired\n");
+    assert_eq!(agent.undo(&[&flush, "--allow-gaps"]).printed(), "restored 2 keys; 0 changed since, 0 expired\n");
     node.client().expect("GET k; LLEN jobs", json!(["v", 2]));
 }
 
@@ -177,7 +177,7 @@ async fn key_that_has_vanished_in_a_gap_is_named_as_lost() {
     agent.until_current().await;
     let second = agent.undo(&[&flush, "--allow-gaps"]);
     assert!(
-        second.out.starts_with("lost 'vanishes'") && second.out.ends_with("1 back already, 1 lost\n"),
+        second.out.starts_with("lost 'vanishes'") && second.out.ends_with("1 already restored, 1 lost\n"),
         "{second:?}"
     );
     assert_eq!(second.code, Some(1));

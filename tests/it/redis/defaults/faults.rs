@@ -19,7 +19,7 @@ async fn expect_undisturbed(cluster: &Cluster, histories: &Histories, ports: &[u
     assert!(effects.refusals.is_empty() && effects.closings.is_empty(), "{effects:?}");
     assert_eq!(histories.finish(ports).await, []);
     for node in &cluster.nodes {
-        assert!(!node.log().contains("written apart"), "{}", node.log());
+        assert!(!node.log().contains("written without a quorum"), "{}", node.log());
     }
 }
 

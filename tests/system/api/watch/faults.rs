@@ -248,7 +248,7 @@ impl Faults {
         let log = process.log_path();
         let status = process.terminate().await;
         let log = std::fs::read_to_string(log).unwrap();
-        assert!(status.success() && !log.contains("connections were cut"), "{status}\n{log}");
+        assert!(status.success() && !log.contains("connections were closed"), "{status}\n{log}");
         self.start(node).await;
     }
 

@@ -41,7 +41,7 @@ async fn full_disk_refuses_writes_and_recovers_without_restart() {
     small.leave(&ballast, MIN_FREE * 3 / 8);
     until_not_ready(full).await;
     refused(&try_write(full, "small", "value").await);
-    cluster.nodes[0].until_logged("no room for writes").await;
+    cluster.nodes[0].until_logged("no disk space for writes").await;
 
     // Nothing failed: the node answers reads, and its own writes have reached the others.
     assert_eq!(full.status().await["read_only"], false);
@@ -58,7 +58,7 @@ async fn full_disk_refuses_writes_and_recovers_without_restart() {
     assert_eq!(full.read("meanwhile").await, None);
     let peer = other.peer(0).await;
     assert_eq!((&peer["up_to_date"], &peer["ops_to_ship"]), (&false.into(), &1.into()), "{peer}");
-    assert!(!cluster.nodes[1].log()[before..].contains("is away"), "{}", cluster.nodes[1].log());
+    assert!(!cluster.nodes[1].log()[before..].contains("is unreachable"), "{}", cluster.nodes[1].log());
 
     fs::remove_file(&ballast).unwrap();
     full.until_ready().await;
@@ -70,9 +70,9 @@ async fn full_disk_refuses_writes_and_recovers_without_restart() {
         assert!(third.read(&format!("large-{number}")).await.is_some(), "write {number} is lost");
     }
     assert_eq!(third.read("small").await, None, "what was refused was not written");
-    cluster.nodes[0].until_logged("there is room for writes again").await;
+    cluster.nodes[0].until_logged("there is disk space for writes again").await;
     let log = cluster.nodes[0].log();
-    assert_eq!(log.matches("room for writes").count(), 2, "one line a change:\n{log}");
+    assert_eq!(log.matches("disk space for writes").count(), 2, "one line a change:\n{log}");
 }
 
 async fn try_write(api: &Api, key: &str, value: &str) -> Answer {

@@ -72,7 +72,7 @@ impl SmallCluster {
         let set = |key| format!("SET {key:07} {}{options}; ", incompressible(key, VALUE_BYTES as usize));
         let sets: String = (first..first + BATCH).map(set).collect();
         let reply = client.pipeline(&format!("MULTI; {sets}EXEC")).pop().unwrap();
-        assert!(!is_error(&reply) || reply.to_string().contains("too little room on the disk"), "{reply}");
+        assert!(!is_error(&reply) || reply.to_string().contains("insufficient disk space"), "{reply}");
         self.batches += u64::from(!is_error(&reply));
         !is_error(&reply)
     }
@@ -117,7 +117,7 @@ async fn full_nodes_take_expiries_and_sentinel_clients() {
         small.leave(node, free_mib).await;
     }
     let mut client = small.client(0);
-    client.expect_error("SET new v", "too little room on the disk");
+    client.expect_error("SET new v", "insufficient disk space");
     client.expect("EXPIRE string 900; EXPIRE hash 900; EXPIRE counter 900; PEXPIRE list 900000", json!([1, 1, 1, 1]));
     small.cluster.until_converged().await;
     assert!(small.client(1).call("TTL hash").as_i64() > Some(0));
@@ -156,7 +156,7 @@ async fn every_kind_of_delete_may_use_the_reserve() {
     small.leave(0, 28).await;
     for write in ["SET k v", "INCR own/counter", "EXPIRE own/del 9", "MULTI; HDEL own/hash a; HSET own/hash c 1; EXEC"]
     {
-        full.expect_error(write, "too little room on the disk");
+        full.expect_error(write, "insufficient disk space");
     }
 
     for (node, side, client) in [(0, "own", &mut full), (1, "peer", &mut peer)] {
@@ -211,12 +211,12 @@ async fn exempt_writes_reach_full_peers_and_leave_capacity_for_deletes() {
     for key in 0..4 {
         client.call(&grow(key));
     }
-    client.expect_error(&grow(4), "too little room on the disk");
+    client.expect_error(&grow(4), "insufficient disk space");
     client.call("PUBLISH unlocked again; RENAME new newer");
 
     small.leave(0, 19).await;
     for write in ["PUBLISH unlocked never", "RENAME newer newest"] {
-        client.expect_error(write, "too little room on the disk");
+        client.expect_error(write, "insufficient disk space");
     }
     client.expect("DEL done", json!([1]));
 }
@@ -362,7 +362,7 @@ async fn node_without_capacity_for_a_backlog_takes_the_state_after_it() {
     }
     // The state does not fit either, though a write buffer could hold all of it.
     let full = &small.cluster.nodes[0];
-    let has_dropped = async || full.log().contains("a state transfer was dropped").then_some(());
+    let has_dropped = async || full.log().contains("a state transfer was aborted").then_some(());
     until_within(Duration::from_secs(120), has_dropped, async || full.log()).await;
     peer.call("FLUSHALL; SET stays v");
     small.until_recovered(1).await;
@@ -391,7 +391,9 @@ async fn wait_for_a_member_ends_below_twice_the_reserve() {
     api.until_finding_says("expiry-waits", "wait for node 1 and node 2").await;
     until_cluster_time(api, due + Duration::from_secs(2)).await;
     until_reaping_ran(api).await;
-    assert!(api.metric("causeway_keys").await > Some(0.0) && !small.cluster.nodes[0].log().contains("the disk is low"));
+    assert!(
+        api.metric("causeway_keys").await > Some(0.0) && !small.cluster.nodes[0].log().contains("disk space is low")
+    );
 
     // The log has less than the missing space.
     small.disks[0].leave(&small.ballast(0), 20 * MIB);

@@ -150,7 +150,7 @@ async fn hung_reads_delay_only_their_own_clients() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs a C compiler"]
 async fn reads_beyond_a_hung_pool_are_refused_and_write_nothing() {
-    const REFUSAL: &str = "the disk does not answer";
+    const REFUSAL: &str = "the disk does not complete";
     let disk = SlowDisk::install();
     let node = cold_node(&disk, "PING").await;
     let api = &node.process.api;

@@ -70,12 +70,12 @@ async fn expect_stall(node: &RedisNode, fault: CallFault) {
     assert_eq!(api.read("key").await.as_deref(), Some("value"));
     node.client().expect("GET key; DBSIZE; SCAN 0", json!(["value", 1, ["0", ["key"]]]));
     expect_role(node.client(), "stalled", None);
-    node.process.until_logged("the disk hangs").await;
+    node.process.until_logged("the disk is stalled").await;
 
     drop(fault);
     api.until_no_finding("disk-stalled").await;
     ask(*port, &["healthcheck", "--strict"]).printed();
-    node.process.until_logged("the disk has answered after").await;
+    node.process.until_logged("the disk has responded after").await;
     node.client().call("SET key again");
 }
 

@@ -247,6 +247,6 @@ async fn late_undo_brings_back_what_another_site_has_changed_during_the_flush() 
     let is_removed = async || agent.listed("deletes", &["--deleted", "jobs"]).get(1).map(drop);
     until(is_removed, async || "no node removes the head".into()).await;
     cluster.api(0).until_peer(2, |peer| peer["away_since"].is_null()).await;
-    assert_eq!(agent.undo(&[&flush]).printed(), "brought back 2 keys; 0 changed since, 0 expired\n");
+    assert_eq!(agent.undo(&[&flush]).printed(), "restored 2 keys; 0 changed since, 0 expired\n");
     here.expect("LRANGE jobs 0 -1; GET id", json!([["b", "c"], "41"]));
 }

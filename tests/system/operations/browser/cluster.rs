@@ -30,7 +30,7 @@ async fn a_cut_link_shows_without_a_reload() {
     browser.until("tr[data-key='0>2'] .state.cut", "").await;
 
     // Only the port of node2 is blocked: messages from node2 still arrive.
-    browser.until(".statement.bad", "Node 2 can't be reached from ").await;
+    browser.until(".statement.bad", "Node 2 is unreachable from ").await;
     browser.until(".statement.bad", "the link is cut in one direction only").await;
     browser.until("tr[data-key='0>2']", "one way only").await;
     browser.until("tr[data-key='2>0'] .state", "up").await;

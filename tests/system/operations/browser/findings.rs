@@ -84,11 +84,11 @@ async fn cuts_of_other_links_and_of_all_own_links_are_described() {
     browser.until("#verdict", "All is well.").await;
     cluster.until_acknowledged().await;
     cluster.links[&(1, 2)].cut();
-    browser.until(".finding", "Node 2 can't be reached from node 1").await;
+    browser.until(".finding", "Node 2 is unreachable from node 1").await;
     browser.until(".finding", "cut one way only").await;
 
     cluster.isolate(0);
-    browser.until(".finding", "Node 0 reaches no peer, and still takes writes.").await;
+    browser.until(".finding", "Node 0 is partitioned from all its peers, and still accepts writes.").await;
     assert_eq!(browser.texts("[data-key=unreachable] dt").await, ["Effect", "Remedy"]);
     browser.pictures("cut-off").await;
     browser.assert_no_errors().await;

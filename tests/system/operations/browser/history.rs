@@ -28,7 +28,7 @@ async fn healed_partition_stays_on_the_time_line() {
     for node in [other, partitioned] {
         cluster.api(node).until_lasting_finding("unreachable").await;
     }
-    browser.until(".finding", &format!("Node {partitioned} can't be reached")).await;
+    browser.until(".finding", &format!("Node {partitioned} is unreachable")).await;
     assert!(browser.texts(".past strong").await.is_empty());
     cluster.heal();
 

@@ -44,7 +44,7 @@ async fn console_explains_a_partition() {
 
     browser.until("#verdict", "1 critical finding and 1 warning.").await;
     browser.until(".statement.bad", "128 writes (").await;
-    browser.until(".statement.bad", "Node 1 can't be reached from nodes 0 and 2").await;
+    browser.until(".statement.bad", "Node 1 is unreachable from nodes 0 and 2").await;
     browser.picture("reader-cluster").await;
     browser.pictures("partition").await;
     browser.click(".heal summary", "What would node1 get").await;

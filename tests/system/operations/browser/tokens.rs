@@ -148,7 +148,10 @@ async fn missing_permission_is_shown_in_its_view() {
     browser.open(&locked.node, "/#/keys?key=private").await;
     give(&browser, &reader.token).await;
     browser
-        .until("#verdict", "No cluster status. The token is not for that: the token 'reader' lacks the scope 'status'.")
+        .until(
+            "#verdict",
+            "No cluster status. The token does not permit this request: the token 'reader' lacks the scope 'status'.",
+        )
         .await;
     browser.until(".key-list", "cart/1").await;
     browser.until(".held", "diary").await;

@@ -93,7 +93,7 @@ async fn a_cache_that_is_too_large_for_the_disk_leaves_capacity_for_other_databa
     writers.into_iter().for_each(|writer| writer.join().unwrap());
     assert_eq!(client.call("DBSIZE"), sessions);
     assert!(connect(ports[1]).call("DBSIZE").as_u64().unwrap() > 100);
-    assert_eq!(cluster.nodes[1].times_logged("no room for writes"), 0);
+    assert_eq!(cluster.nodes[1].times_logged("no disk space for writes"), 0);
 }
 
 #[tokio::test(flavor = "multi_thread")]

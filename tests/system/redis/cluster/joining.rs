@@ -36,7 +36,7 @@ impl Hosts {
         until(is_stalled, async || node.log()).await;
         self.client(id).expect_error("INCR id", "add this node to CAUSEWAY_PEERS");
         expect_role(self.client(id), "catching-up", Some("sync"));
-        assert!(node.api.get("/readyz/strict").await.body.contains("node 0 answers but sends nothing"));
+        assert!(node.api.get("/readyz/strict").await.body.contains("node 0 responds but sends nothing"));
         assert!(node.log_of_this_start().contains("add this node to CAUSEWAY_PEERS"));
     }
 }

@@ -188,7 +188,7 @@ async fn source_needs_the_documented_rights() {
     let from = url(redis.port).replace("//", "//mover:pw@");
     let without_client = RealRedis::start(&["--rename-command", "CLIENT", ""]).await;
     for from in [&from, &url(without_client.port)] {
-        assert!(copy_with(&["--follow", from, &url(node.port)]).failed(3).contains("can't announce changes"));
+        assert!(copy_with(&["--follow", from, &url(node.port)]).failed(3).contains("can't report changes"));
     }
     assert_eq!(node.process.api.metric("causeway_log_ops").await, Some(0.0));
     redis.client().call(&format!("ACL SETUSER mover {}", rights[5]));

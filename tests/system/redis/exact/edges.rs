@@ -75,7 +75,7 @@ async fn one_wrong_list_of_removed_nodes_stops_no_write_of_the_peers() {
     bed.list = vec![0, 1, 3];
     bed.removed = vec![2];
     bed.restart(0).await;
-    bed.node(2).until_logged("node 0 names this node as removed").await;
+    bed.node(2).until_logged("node 0 lists this node as removed").await;
     // The role moves to node 1, and then to the only node that does not drain.
     bed.api(2).set_draining(true).await;
     bed.primary_among(&[0, 1]).await;
@@ -105,10 +105,10 @@ async fn forgotten_voters_are_named_with_their_setting() {
     bed.run(&NEW_LIST).await;
     until_told(
         &bed,
-        "voters 1,2, which are not in CAUSEWAY_PEERS. If they are gone for good, add them to CAUSEWAY_REMOVED",
+        "voters 1,2, which are not in CAUSEWAY_PEERS. If they are permanently lost, add them to CAUSEWAY_REMOVED",
     )
     .await;
-    bed.node(3).until_logged("the group of node 0 has no majority").await;
+    bed.node(3).until_logged("the Raft group of node 0 has no quorum").await;
     bed.api(0).until_finding_says("group-blocked", "CAUSEWAY_REMOVED").await;
 
     bed.removed = vec![1, 2];
@@ -201,7 +201,7 @@ async fn rolling_restarts_move_the_role_only_from_nodes_that_stop() {
         until_answers(200, async || cluster.api(node).get("/readyz/strict").await).await;
     }
     let times = |text| cluster.nodes.iter().map(|node| node.times_logged(text)).sum::<usize>();
-    assert!(times("because it stops") >= 10);
+    assert!(times("because it is stopping") >= 10);
     assert_eq!(times("don't reach it"), 0);
 }
 

@@ -73,7 +73,7 @@ async fn roll_with_workers(bed: &mut Testbed, rounds: usize) {
         assert_eq!(done, Vec::from_iter(0..pushed), "while node {id} restarted");
     }
     assert_eq!(bed.times_logged(CUT_AT_STOP), 0);
-    assert!(bed.times_logged("hands the role of the primary") >= rounds, "the primary was not among the restarts");
+    assert!(bed.times_logged("transfers the primary role") >= rounds, "the primary was not among the restarts");
 }
 
 #[tokio::test(flavor = "multi_thread")]

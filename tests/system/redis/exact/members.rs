@@ -115,7 +115,7 @@ async fn two_lost_hosts_are_replaced_under_new_ids() {
     bed.run(&[3, 4]).await;
     bed.until_all_vote().await;
     bed.settle().await;
-    assert!(bed.node(survivor).log_of_this_start().contains("founds a group"));
+    assert!(bed.node(survivor).log_of_this_start().contains("creates a Raft group"));
     bed.client(3).expect("SET lock other NX; GET lock", json!([null, "holder"]));
     bed.histories.client(redis_port(4)).take_ids(history, 10).await;
     bed.assert_linearizable().await;
@@ -213,7 +213,7 @@ async fn setting_goes_on_node_by_node_without_a_refusal() {
     }
     let side_effects = unordered.stop(&bed).await;
     assert!(side_effects.refusals.is_empty() && side_effects.closings.is_empty(), "{side_effects:?}");
-    assert!(bed.times_logged("writes to ordered databases are local, because") >= 2);
+    assert!(bed.times_logged("writes to ordered databases are not ordered, because") >= 2);
 
     bed.histories.skip();
     bed.until_all_vote().await;

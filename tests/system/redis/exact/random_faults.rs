@@ -78,7 +78,7 @@ async fn run(ids: &[u32], settings: &[(&'static str, &'static str)], faults: usi
         run.round(&round).await;
     }
     eprintln!("{faults} faults: {:#?}", run.element_counts);
-    assert!(run.element_counts.checked_rounds > 0, "the nodes have written apart in each round");
+    assert!(run.element_counts.checked_rounds > 0, "the nodes have written without a quorum in each round");
 }
 
 struct FaultRun {
@@ -177,7 +177,7 @@ impl FaultRun {
             bed.assert_linearizable().await;
             self.element_counts.checked_rounds += 1;
         } else {
-            assert_ne!(bed.settings, EXACT, "a node has written apart");
+            assert_ne!(bed.settings, EXACT, "a node has written without a quorum");
             bed.histories.skip();
             self.element_counts.rounds_without_quorum += 1;
         }

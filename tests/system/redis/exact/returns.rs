@@ -110,10 +110,10 @@ async fn removal_that_is_undone_loses_no_acknowledged_write() {
     // The operator means to replace node 0, but names node 2 as removed by mistake.
     configure(&mut bed, &[0, 1, 3], &[2]);
     bed.run(&[1, 3]).await;
-    bed.node(1).until_logged("most nodes name node 2 as removed").await;
+    bed.node(1).until_logged("most nodes list node 2 as removed").await;
     configure(&mut bed, &THREE, &[]);
     bed.run_unready(&[2]).await;
-    bed.node(2).until_logged("takes no part in their group").await;
+    bed.node(2).until_logged("is not a member of their Raft group").await;
     bed.api(2).until_status(|status| status["ordered"]["group"]["voters"] == json!([])).await;
 
     configure(&mut bed, &[1, 2, 3], &[0]);

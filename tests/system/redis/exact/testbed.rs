@@ -23,7 +23,7 @@ use super::volume::{HungDisk, Volume};
 use super::{ORDERED, without};
 
 /// A node logs this, and exits with 1, if a write still waits for the majority at the end of its stop.
-pub(super) const CUT_AT_STOP: &str = "connections were cut";
+pub(super) const CUT_AT_STOP: &str = "connections were closed";
 
 /// For each node that runs on a working disk, a number that changes with each interruption.
 pub(super) type Uptimes = Arc<Mutex<BTreeMap<u32, u64>>>;

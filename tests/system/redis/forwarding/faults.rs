@@ -153,7 +153,7 @@ async fn slow_script_at_a_partitioned_primary_holds_up_no_local_one() {
     let [mut ordered, mut local] = [(); 2].map(|()| nodes.client(lonely));
     nodes.cluster.isolate(lonely);
     ordered.send(format!("EVAL \"{SLOW}\" 0\r\n").as_bytes());
-    nodes.cluster.nodes[lonely].until_logged("refuses writes to ordered databases").await;
+    nodes.cluster.nodes[lonely].until_logged("rejects writes to ordered databases").await;
     local.call("SELECT 1");
     assert_eq!(local.script(SLOW), 1);
 }
@@ -168,7 +168,7 @@ async fn restarted_node_is_not_ready_while_it_can_not_vote() {
         nodes.cluster.links[&(peer, node)].hold(GROUP_CALL);
     }
     nodes.cluster.nodes[node] = nodes.cluster.launches[node].start();
-    nodes.cluster.nodes[node].until_logged("refuses writes to ordered databases").await;
+    nodes.cluster.nodes[node].until_logged("rejects writes to ordered databases").await;
     let is_ready =
         async || send(nodes.cluster.api(node).request(Method::GET, "/readyz/strict")).await.unwrap().status == 200;
     assert!(!is_ready().await);
@@ -187,8 +187,8 @@ async fn node_that_removes_a_running_majority_waits_until_that_stops() {
     until_primary_among(&nodes.cluster, &[1, 2]).await;
     nodes.cluster.nodes[0] = with_all(alone, &[ALL, ("CAUSEWAY_REMOVED", "1,2")]).start();
     nodes.cluster.nodes[0].until_logged("but still run").await;
-    assert_eq!(nodes.cluster.nodes[0].times_logged("leaves its group"), 0);
+    assert_eq!(nodes.cluster.nodes[0].times_logged("leaves its Raft group"), 0);
     nodes.cluster.nodes[1].crash();
-    nodes.cluster.nodes[0].until_logged("leaves its group").await;
+    nodes.cluster.nodes[0].until_logged("leaves its Raft group").await;
     assert_eq!(first_reply(&nodes, 0, "INCR id").await, 2);
 }

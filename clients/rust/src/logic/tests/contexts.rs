@@ -4,7 +4,7 @@ use super::*;
 
 #[test]
 fn call_fails_after_all_reachable_nodes_waited() {
-    let silent = || Err(Failure { sent: true, silent: true, reason: "no answer in time".to_owned(), cause: None });
+    let silent = || Err(Failure { sent: true, silent: true, reason: "no response in time".to_owned(), cause: None });
     for away in [no_connection, silent] {
         let mut world = World::new();
         // Even a node that was unavailable for long is asked: it may have the context.

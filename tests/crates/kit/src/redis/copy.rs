@@ -35,7 +35,7 @@ pub async fn until_following(command: &RunningCommand, after: &str) {
 /// Stops `causeway copy --follow`, and asserts that it reports a complete copy.
 pub async fn end_following(mut command: RunningCommand) -> Run {
     let run = command.stop().await;
-    assert!(run.code == Some(0) && run.out.starts_with("FROM was quiet"), "{run:?}");
+    assert!(run.code == Some(0) && run.out.starts_with("FROM was idle"), "{run:?}");
     run
 }
 

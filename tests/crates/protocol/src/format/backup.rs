@@ -111,8 +111,8 @@ fn backup_errors_name_the_defect() {
     assert_eq!(of(&[first, first, one, two, end]), format!("{reads_otherwise}it has a second head"));
     assert_eq!(of(&[one, two, end]), format!("{reads_otherwise}it does not begin with its head"));
     assert_eq!(of(&[first, one, two, end, end]), format!("{reads_otherwise}it has trailing bytes"));
-    assert_eq!(of(&[first, one, two]), format!("backup is cut short: {} bytes", first.len() + one.len() + two.len()));
-    assert_eq!(of(&[]), "backup is cut short: 0 bytes");
+    assert_eq!(of(&[first, one, two]), format!("backup is truncated: {} bytes", first.len() + one.len() + two.len()));
+    assert_eq!(of(&[]), "backup is truncated: 0 bytes");
     // The end, then the head, of another backup with as many keys.
     let others = frames(&BackupHead { node: causeway_protocol::causality::NodeId(9), ..head }, &keys, 1);
     assert_eq!(of(&[first, one, two, &others[3]]), "backup does not match its checksum");

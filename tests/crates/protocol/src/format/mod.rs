@@ -48,10 +48,10 @@ const DECODERS: [(&str, Decode); 17] = [
     ("node report", |bytes| report::decode_report(bytes).map(drop)),
     ("role report", |bytes| role::decode(bytes).map(drop)),
     ("call to a member of the group", |bytes| format::group::calls::decode_request(bytes).map(drop)),
-    ("answer of a member of the group", |bytes| format::group::calls::decode_answer(bytes).map(drop)),
+    ("response of a member of the group", |bytes| format::group::calls::decode_answer(bytes).map(drop)),
     ("chunk of a state", |bytes| format::state_transfer::decode_chunk(bytes).map(drop)),
     ("part of a backup", |bytes| format::backup::decode_frame(bytes).map(drop)),
-    ("answer to a chunk", |bytes| format::state_transfer::decode_answer(bytes).map(drop)),
+    ("response to a chunk", |bytes| format::state_transfer::decode_answer(bytes).map(drop)),
 ];
 
 /// Returns a frame of version 1.

@@ -17,7 +17,7 @@ fn knows_backup_token(place: &InitDirectory, host: &str) -> bool {
 #[test]
 fn agent_learns_of_changed_members() {
     let place = InitDirectory::with(&["a", "b"]);
-    assert!(place.init(&["--replace", "a", "c"]).out.contains("copy the folder causeway-backup again"));
+    assert!(place.init(&["--replace", "a", "c"]).out.contains("copy the directory causeway-backup again"));
     assert_eq!(followed_nodes(&place), "https://b:8000,https://c:8000\n");
     assert!(knows_backup_token(&place, "c"));
 }

@@ -8,7 +8,7 @@ fn chosen_ports_reach_each_file_and_a_host_that_is_added() {
     let place =
         InitDirectory::with(&["--http-port", "18000", "--peer-port", "17000", "--redis-port", "16379", "a", "b"]);
     let printed = place.init(&["--dir", "other", "--http-port", "18000", "a"]).out;
-    for part in ["The console is at https://a:18000", "admin.token", "ca.pem as an authority"] {
+    for part in ["The console is at https://a:18000", "admin.token", "ca.pem as a CA"] {
         assert!(printed.contains(part), "{part}: {printed}");
     }
     place.init_succeeds(&["--add", "c"]);

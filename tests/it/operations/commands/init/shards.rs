@@ -52,7 +52,7 @@ fn wrong_set_writes_nothing() {
         ("--shard=one=a b", "cannot be used with"),
         ("--shard=one=a,b --ordered=0 --ordered-majority", "at least 3 hosts"),
         ("--shard=one=a --shard=two=b --shard-address=a:65535", "a lower --shard-address"),
-        ("--shard=one=a --shard=two=causeway-backup", "the backup's folder"),
+        ("--shard=one=a --shard=two=causeway-backup", "the backup's directory"),
         ("--shard-address=a:1 b", "--shard"),
     ] {
         let run = place.init(&Vec::from_iter(["--dir=causeway-cluster/set"].into_iter().chain(arguments.split(' '))));
