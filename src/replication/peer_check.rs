@@ -22,7 +22,7 @@ use super::reports::REPORT_TIMEOUT;
 
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// Returns the check, if the node needs one. Call this before the node's first push.
+/// Returns the check, if the node needs one. Call this before the node's first push. The future runs until the node stops.
 pub(super) fn begin(inspector: &Inspector) -> Option<impl Future<Output = ()> + use<>> {
     let health = inspector.node().health();
     let is_new = health.is_loading();
@@ -31,7 +31,7 @@ pub(super) fn begin(inspector: &Inspector) -> Option<impl Future<Output = ()> + 
     (is_new || health.slots_differ()).then_some(async move {
         tokio::select! {
             () = inspector.node().ended() => {}
-            () = run(&inspector) => {}
+            () = run(&inspector) => inspector.node().ended().await,
         }
     })
 }

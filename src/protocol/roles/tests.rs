@@ -4,7 +4,7 @@
 
 use std::collections::BTreeSet;
 
-use super::Fitness::{LocalLastResort, ReadOnly, Serving, Unfit};
+use super::Fitness::{LastResort, LocalLastResort, Serving, Unfit};
 use super::network::{Network, address, pairs};
 use crate::format::role::SentinelDemand;
 
@@ -130,7 +130,7 @@ fn node_that_stops_serving_names_its_fastest_peer() {
 #[test]
 fn read_only_nodes_stand_in_until_one_serves() {
     for (mut network, _) in networks(&[3]) {
-        network.fitness = vec![Unfit, ReadOnly, ReadOnly];
+        network.fitness = vec![Unfit, LastResort, LastResort];
         assert_eq!(network.settle(), [Some(1); 3]);
         assert_eq!([0, 1, 2].map(|node| network.nodes[node].directory().is_available), [false, true, true]);
         network.assert_clients_at(1);
@@ -212,7 +212,7 @@ fn check_random_faults(seeds: u64) {
                     // the next question brings it back.
                     network.nodes[node].record_demand(SentinelDemand::Primary);
                 }
-                1 => network.fitness[node] = network.random.choice([Serving, Serving, ReadOnly, Unfit]).unwrap(),
+                1 => network.fitness[node] = network.random.choice([Serving, Serving, LastResort, Unfit]).unwrap(),
                 2 => network.frozen[node] ^= true,
                 _ => network.cuts = &network.cuts ^ &[(node, other)].into(),
             }

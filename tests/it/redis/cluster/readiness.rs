@@ -185,7 +185,8 @@ async fn draining_or_full_node_is_no_master_and_answers_reads() {
     cluster.nodes[1].crash();
     cluster.nodes[1] = start_with_full_disk(&cluster.launches[1]).await;
     for (node, state, problem) in [(0, "draining", "draining"), (1, "read-only", "insufficient-storage")] {
-        until_answers(503, async || cluster.api(node).get("/readyz/redis").await).await;
+        let refusal = async || (cluster.api(node).get("/readyz/redis").await.status != 200).then_some(());
+        until(refusal, async || cluster.nodes[node].log()).await;
         expect_role(Client::connect(ports[node]), state, Some("none"));
         assert_eq!(Client::connect(ports[node]).call("GET session"), "ann");
         assert_eq!(cluster.api(node).status().await["state"], state);
@@ -214,7 +215,7 @@ async fn full_node_is_available_only_while_no_peer_serves() {
     assert_eq!(Client::connect(ports[0]).call("SENTINEL get-master-addr-by-name nearest")[1], ports[0].to_string());
 
     cluster.restart(2).await;
-    expect_status(&cluster, 503).await;
+    expect_status(&cluster, 507).await;
     expect_role(Client::connect(ports[0]), "read-only", Some("none"));
     Client::connect(ports[0]).expect_error("SENTINEL get-master-addr-by-name nearest", "IDONTKNOW");
 }

@@ -11,7 +11,7 @@ async fn first_pass_names_the_hashes_with_expiring_fields() {
         let (redis, node) = tokio::join!(RealRedis::start_program(program, &[]), RedisNode::start(&[]));
         let mut source = redis.client();
         fill(&mut source, "HSET large", "f# #", 3_000);
-        source.call("HSET small f v; HSET plain f v; SET text v; HEXPIRE small 900 FIELDS 1 f; HEXPIRE large 900 FIELDS 1 f1234");
+        source.call("HSET small f v; HSET plain f v; SET text v; HEXPIRE small 900 FIELDS 1 f; HSET large late v; HEXPIRE large 900 FIELDS 1 late");
         let (from, to) = (url(redis.port), url(node.port));
         let run = copy(redis.port, node.port);
         let names = |text: &str, key: &str| text.contains(&format!("the expiries of the fields of '{key}'"));
@@ -24,7 +24,7 @@ async fn first_pass_names_the_hashes_with_expiring_fields() {
         assert!(names(&notes, "small") && names(&notes, "large") && !names(&notes, "plain"), "{notes}");
         source.call("HEXPIRE plain 900 FIELDS 1 f");
         until(async || names(&command.notes(), "plain").then_some(()), async || command.notes()).await;
-        source.call("HPERSIST large FIELDS 1 f1234; HPERSIST plain FIELDS 1 f; DEL small");
+        source.call("HPERSIST large FIELDS 1 late; HPERSIST plain FIELDS 1 f; DEL small");
         end_following(command).await;
     }
 }

@@ -99,11 +99,15 @@ async fn check_full_disks(recipe: Recipe) {
             sites.cluster.launches[node].clone().with("CAUSEWAY_MIN_FREE_BYTES", &reserve).start();
     }
     sites.until_reply("GET b", json!("tea")).await;
-    sites.until_reply("DEL b; EXISTS b", json!(0)).await.expect_error("SET b jam", "OOM");
+    let mut client = sites.until_reply("DEL b", json!(0)).await;
+    assert_eq!(client.call("EXISTS b"), 0);
+    client.expect_error("SET b jam", "OOM");
 
     // A node with space takes over.
     sites.crash(2).await;
     sites.cluster.restart(2).await;
+    sites.proxy.until_server(0, "DOWN").await;
+    sites.proxy.until_server(1, "DOWN").await;
     assert_eq!(node_of(&mut sites.until_reply("SET b jam", json!("+OK")).await), 2);
 }
 
