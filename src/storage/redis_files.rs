@@ -4,7 +4,7 @@ use std::path::Path;
 
 /// The advice that an error message gives after the name of a Redis file.
 pub const REDIS_FILE_REMEDY: &str = "holds data of Redis, which Causeway can't read from a file: start redis-server \
-    with it, and run `causeway copy redis://REDIS:PORT redis://NODE:PORT` (docs/redis/moving.md)";
+    with it, and run `causeway copy redis://REDIS:PORT redis://NODE:PORT` (docs/redis/migration.md)";
 
 /// Whether the path has the usual name of a Redis snapshot, an append-only file, or the directory of append-only files.
 pub fn has_redis_name(path: &Path) -> bool {

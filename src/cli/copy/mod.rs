@@ -1,4 +1,4 @@
-//! `causeway copy`: copies keys from one server of the Redis protocol to another. docs/redis/moving.md describes it for users.
+//! `causeway copy`: copies keys from one server of the Redis protocol to another. docs/redis/migration.md describes it for users.
 //!
 //! The command uses only ordinary Redis commands, so either side can be Redis, Valkey or a Causeway node. It replaces each key at the
 //! target, so a second run duplicates nothing. It never writes to the source.

@@ -1,4 +1,4 @@
-//! Pub/sub. `docs/redis/messages.md` describes it for users.
+//! Pub/sub. `docs/redis/pubsub.md` describes it for users.
 //!
 //! A message travels in an op, and the node hands it to the [`Broker`] when that op is visible. The broker's own thread,
 //! the [`dispatcher`], finds the subscriptions in the [`registry`], and puts the message into the [`mailbox`] of each.

@@ -19,10 +19,10 @@ const RELEASED_LINKS: &[&str] = &[
     "docs/operating/security.md",
     "docs/redis/caches.md",
     "docs/redis/failover.md",
-    "docs/redis/moving.md",
+    "docs/redis/migration.md",
     "docs/redis/ordered.md",
     "docs/redis/overview.md",
-    "docs/redis/programs.md",
+    "docs/redis/libraries.md",
 ];
 
 /// What builds, tests and nodes leave in a clone.

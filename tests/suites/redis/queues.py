@@ -24,7 +24,7 @@ class JobQueue(NamedTuple):
 
 
 def sidekiq_settings() -> str:
-    page = (ROOT / "docs/redis/programs.md").read_text()
+    page = (ROOT / "docs/redis/libraries.md").read_text()
     ((setting, *blocks),) = re.findall(r"Set `(config\.redis .*)` in both `(.*)` and `(.*)`", page)
     return "".join(f"{block} {{ |config| {setting} }}\n" for block in blocks)
 

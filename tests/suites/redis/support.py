@@ -161,8 +161,8 @@ def needing(command: str, node: Node) -> Iterator[int]:
 
 
 def installed(node: Node, heading: str, name: str, port: int = 0) -> AbstractContextManager[Path]:
-    """Installs a file of apps/ for a node, with the code block below a heading of docs/redis/programs.md."""
-    return installed_with(documented("programs.md", heading, node.redis_port), name, port)
+    """Installs a file of apps/ for a node, with the code block below a heading of docs/redis/libraries.md."""
+    return installed_with(documented("libraries.md", heading, node.redis_port), name, port)
 
 
 @contextmanager

@@ -36,8 +36,8 @@ def test_lettuce(layout: Cluster) -> None:
 
 def test_spring_keeps_its_sessions_apart_from_its_cache(layout: Cluster) -> None:
     node = layout.nodes[0]
-    recipe = (ROOT / "docs/redis/programs.md").read_text().split("```java\n")[1].split("```")[0]
-    properties = documented("programs.md", "Spring", node.redis_port).splitlines()
+    recipe = (ROOT / "docs/redis/libraries.md").read_text().split("```java\n")[1].split("```")[0]
+    properties = documented("libraries.md", "Spring", node.redis_port).splitlines()
     properties += ["server.address=127.0.0.1", "server.port=0", "spring.main.banner-mode=off"]
     options = [f"--{line}" for line in [*properties, "logging.level.root=error"] if not line.startswith("#")]
     assert run_java("SpringCache.java", recipe.replace("6390", str(node.redis_port)), *options) == ["welcome", "ann"]

@@ -34,11 +34,11 @@ def url_of(node: Node) -> str:
 
 
 def celery(nodes: list[Node]) -> JobQueue:
-    return QUEUES["celery"]._replace(settings=documented("programs.md", "Celery", nodes[0].redis_port))
+    return QUEUES["celery"]._replace(settings=documented("libraries.md", "Celery", nodes[0].redis_port))
 
 
 def django(nodes: list[Node]) -> JobQueue:
-    settings = f"""{documented("programs.md", "Django", nodes[0].redis_port)}
+    settings = f"""{documented("libraries.md", "Django", nodes[0].redis_port)}
 from django.conf import settings
 settings.configure(**{{name: value for name, value in globals().items() if name.isupper()}})
 app = Celery("jobs")
@@ -49,7 +49,7 @@ app.config_from_object("django.conf:settings", namespace="CELERY")
 
 
 def sentinel(nodes: list[Node]) -> JobQueue:
-    settings = documented("programs.md", "Celery with Sentinel", *(node.redis_port for node in nodes))
+    settings = documented("libraries.md", "Celery with Sentinel", *(node.redis_port for node in nodes))
     return QUEUES["celery"]._replace(settings=settings)
 
 

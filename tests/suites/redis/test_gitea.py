@@ -1,4 +1,4 @@
-"""Gitea with all settings of docs/redis/programs.md, at a node that is not the primary."""
+"""Gitea with all settings of docs/redis/libraries.md, at a node that is not the primary."""
 
 import os
 import pwd
@@ -30,10 +30,10 @@ PASSWORD = "only-for-tests"
 
 def settings_for(node: Node) -> str:
     """Returns the page's code block, and a section for each row of its table."""
-    page = (ROOT / "docs/redis/programs.md").read_text()
+    page = (ROOT / "docs/redis/libraries.md").read_text()
     rows = re.findall(r"^\| `(\[\w+\])` \| `(\w+)` \| `(\w+)` \| (\d) \|$", page, re.MULTILINE)
     assert len(rows) == 3
-    settings = documented("programs.md", "Gitea", node.redis_port)
+    settings = documented("libraries.md", "Gitea", node.redis_port)
     for section, kind, url, database in rows:
         settings += f"{section}\n{kind} = redis\n{url} = redis://127.0.0.1:{node.redis_port}/{database}\n"
     return settings

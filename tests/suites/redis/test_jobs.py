@@ -119,7 +119,7 @@ def test_tasks_run_once_with_workers_at_every_node(each_cluster: Cluster, tmp_pa
     with ExitStack() as stack:
         sites = []
         for node in each_cluster.nodes:
-            settings = documented("programs.md", "Celery", node.redis_port)
+            settings = documented("libraries.md", "Celery", node.redis_port)
             stack.enter_context(working(node, settings, runs))
             sites.append(stack.enter_context(serving(settings)))
         for name, site in zip(names, cycle(sites)):
@@ -155,7 +155,7 @@ def cut_and_kill(cluster: Cluster, producers: list[Producer], victim: int, runs:
 def test_active_active_queue_runs_tasks_once_through_cuts_and_kills(active_active: Cluster, tmp_path: Path) -> None:
     cluster = active_active
     home = cluster.nodes[0]
-    settings = [documented("programs.md", "Celery", node.redis_port) for node in cluster.nodes]
+    settings = [documented("libraries.md", "Celery", node.redis_port) for node in cluster.nodes]
     runs = tmp_path / "runs"
     with working(home, settings[0], runs), ExitStack() as stack:
         sites = [stack.enter_context(serving(each)) for each in settings]
@@ -215,7 +215,7 @@ def test_acknowledged_tasks_on_primary_survive_kills(
     token = tokens.all_keys
     runs = tmp_path / "runs"
     monkeypatch.setenv("TOKEN", token)
-    settings = documented("programs.md", "Celery with Sentinel", *(node.redis_port for node in guarded.nodes))
+    settings = documented("libraries.md", "Celery with Sentinel", *(node.redis_port for node in guarded.nodes))
 
     def run_a_task(name: str) -> None:
         until(lambda: get(f"{site}/send?name={name}").is_success or None)

@@ -1,4 +1,4 @@
-"""The recipes of docs/redis/programs.md in an active-active database, through partitions."""
+"""The recipes of docs/redis/libraries.md in an active-active database, through partitions."""
 
 import pytest
 

@@ -20,7 +20,7 @@ use causeway_testkit::{Authority, Cluster, Run, TlsFiles, causeway, free_ports, 
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-const MOVING: &str = include_str!("../../../docs/redis/moving.md");
+const MOVING: &str = include_str!("../../../docs/redis/migration.md");
 const DEBUG: [&str; 2] = ["--enable-debug-command", "yes"];
 /// In the year 2100.
 const END: u64 = 4_102_444_800_123;

@@ -75,7 +75,7 @@ fn fill(client: &mut Client, database: usize) {
 #[derive(Debug)]
 struct Observation {
     replies: Vec<Value>,
-    /// Sorted, because messages.md allows another order for two keys.
+    /// Sorted, because pubsub.md allows another order for two keys.
     events: Vec<String>,
     /// The keys that it invalidates at another client, and those that it makes its own client track. `*` stands for all.
     changed: BTreeSet<String>,
