@@ -1,4 +1,4 @@
-"""The clients of "Clients that come back" in docs/redis/failover.md. Node 0 is at their own site."""
+"""The clients of "Automatic failback" in docs/redis/failover.md. Node 0 is at their own site."""
 
 import os
 import time
@@ -42,7 +42,7 @@ def writing(library: str, cluster: Cluster, token: str) -> Iterator[Writer]:
     ports = [node.redis_port for node in cluster.nodes]
     with ExitStack() as stack:
         if library == "redis-py":
-            settings = documented("failover.md", "Clients that come back", *ports)
+            settings = documented("failover.md", "Automatic failback", *ports)
             directory = stack.enter_context(installed_with(settings, "failback.py"))
             command = [apps_python(), "failback.py"]
         else:

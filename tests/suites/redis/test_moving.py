@@ -16,8 +16,8 @@ from support import TIMEOUT_SECONDS, apps_python, ask_port, real_redis, running,
 
 
 def documented_copies(source: int, target: int) -> list[list[str]]:
-    """Returns the `causeway copy` commands of the section "Moving in", for these ports."""
-    section = (ROOT / "docs/redis/migration.md").read_text().split("\n## Moving in\n")[1].split("\n## ")[0]
+    """Returns the `causeway copy` commands of the section "Migrate from Redis", for these ports."""
+    section = (ROOT / "docs/redis/migration.md").read_text().split("\n## Migrate from Redis\n")[1].split("\n## ")[0]
     section = section.replace(":6379", f":{source}").replace(":6390", f":{target}")
     # No terminal can confirm the deletes.
     section = section.replace("--take-over redis", "--take-over --delete-surplus redis")

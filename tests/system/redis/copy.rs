@@ -180,7 +180,7 @@ async fn the_page_moves_a_redis_in_and_back() {
     let (keys, program) = (fill(&mut redis.client()), causeway().get_program().to_str().unwrap().to_owned());
     let before = contents(&redis);
     let mut screen = String::new();
-    let headings = ["## Moving in", "## The way back", "## Only some keys"];
+    let headings = ["## Migrate from Redis", "## Migrate back to Redis", "## Only some keys"];
     for line in headings.into_iter().flat_map(|heading| lines_to_type(MOVING, heading)) {
         let word = |word: &str| match word {
             "causeway" => program.clone(),

@@ -40,7 +40,7 @@ async fn dump_gets_a_remedy_that_works() {
     until(warned, async || node.process.log()).await;
 
     let options = MOVING.split_once("`redis-server ").unwrap().1.split('`').next().unwrap();
-    let options: Vec<_> = options.split(' ').map(|word| if word == "FOLDER" { folder } else { word }).collect();
+    let options: Vec<_> = options.split(' ').map(|word| if word == "DIRECTORY" { folder } else { word }).collect();
     let redis = RealRedis::start(&options).await;
     until_info(redis.port, "loading", |loading| loading == "0").await;
     copy(redis.port, node.port).printed();

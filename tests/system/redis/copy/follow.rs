@@ -181,7 +181,7 @@ async fn busy_large_key_waits_while_others_are_copied() {
 #[ignore = "needs redis-server 7.2"]
 async fn source_needs_the_documented_rights() {
     let (redis, node) = (RealRedis::start(&[]).await, RedisNode::start(&[]).await);
-    let rights = Vec::from_iter(MOVING.lines().find(|line| line.starts_with("A user of Redis")).unwrap().split('`'));
+    let rights = Vec::from_iter(MOVING.lines().find(|line| line.starts_with("A Redis user")).unwrap().split('`'));
     redis
         .client()
         .call(&format!("XGROUP CREATE s g $ MKSTREAM; SELECT 1; SET k v; ACL SETUSER mover on >pw {}", rights[1]));
