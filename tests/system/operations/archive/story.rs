@@ -67,7 +67,7 @@ async fn documented_commands_undo_a_flush_under_load() {
     let directory = TempDir::new().unwrap();
     let run = |line: &str| Run::of(typed(line, directory.path(), &cluster), b"");
     let lines =
-        ["## Follow the cluster", "## Undo a flush"].into_iter().flat_map(|heading| lines_to_type(BACKUP, heading));
+        ["## Continuous backup", "## Undo a flush"].into_iter().flat_map(|heading| lines_to_type(BACKUP, heading));
     let [follow, list, undo] = Vec::from_iter(lines)[..] else { panic!("the story has three commands") };
     fill(&mut Client::connect(ports[0]), "MSET", "k# old#", KEYS);
     cluster.until_equal(1).await;
