@@ -1,5 +1,5 @@
 # Three nodes, Jaeger and an optional Prometheus on one host. Start them with `docker compose up`; docker-compose 1.29 works, too.
-# If images can't be pulled, use `deploy/up`.
+# If images can't be pulled, use `deploy/up`. Put your own settings into docker-compose.override.yml (deploy/README.md).
 #
 # Two networks, so that `docker network disconnect replication node0` partitions a node from its peers, but not
 # from its clients:
@@ -9,6 +9,8 @@
 
 x-node: &node
   image: &image ${CAUSEWAY_IMAGE:-causeway:local}
+  # Nodes get all of .env, so that they reject a misspelt setting there. Compose alone would ignore it.
+  env_file: .env
   depends_on:
     secret: {condition: service_completed_successfully}
   networks: [edge, replication]
@@ -39,6 +41,10 @@ x-environment: &environment
     1=http://node1.replication:7000,\
     2=http://node2.replication:7000"
   CAUSEWAY_LISTEN: 0.0.0.0:8000
+  # The volume's path, which .env must not change.
+  CAUSEWAY_DATA_DIR: /data
+  # Only the build uses this variable. A node would reject it, unless it is empty.
+  CAUSEWAY_BUILD_PROFILE: ""
   # Published as 6390 to 6392, so that a Redis on the host keeps its port.
   CAUSEWAY_REDIS_LISTEN: 0.0.0.0:6379
   # Containers on `edge` may also use names such as node0.edge.

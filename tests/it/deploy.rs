@@ -218,7 +218,29 @@ async fn a_node_leaves_no_core_dump() {
     assert!(core.iter().all(|limit| *limit <= 1), "{limits}");
 }
 
-/// Compose reads `.env`, but passes only the variables on that its file names.
+/// Nodes get all of `.env`, where users may also set the variables that only `docker-compose.yml` reads.
+#[tokio::test(flavor = "multi_thread")]
+async fn node_accepts_each_variable_of_the_compose_file() {
+    let compose = text("docker-compose.yml");
+    assert!(block(&compose, "x-node: &node").contains(&"env_file: .env"));
+    let environment = block(&compose, "x-environment: &environment");
+    let variables = compose.split("${").skip(1).filter_map(|rest| rest.split(':').next());
+    let is_overridden = |name: &str| environment.iter().any(|line| line.starts_with(&format!("{name}:")));
+    let passed = Vec::from_iter(variables.filter(|name| !is_overridden(name)));
+    assert!(passed.contains(&"CAUSEWAY_IMAGE"), "{passed:?}");
+    let launch = passed.into_iter().fold(Launch::temporary(), |launch, name| launch.with(name, "any"));
+    launch.start_ready().await;
+}
+
+/// The README's test runs the shop's override file.
+#[test]
+fn manual_shows_the_tested_override_file() {
+    let manual = text("deploy/README.md");
+    let shown = manual.split("```yaml\n").nth(1).and_then(|rest| rest.split("```").next()).unwrap();
+    assert!(text("examples/shop/docker-compose.override.yml").ends_with(shown), "{shown}");
+}
+
+/// Of the shell's variables, Compose passes on only those that its file names.
 #[test]
 fn compose_and_swarm_pass_on_each_setting_that_the_manual_does_not_except() {
     let names = |text: &str| -> BTreeSet<String> {
