@@ -15,6 +15,7 @@ from nodes import Cluster
 
 README = Path(__file__).parents[1] / "README.md"
 BLOCKS: list[str] = re.findall(r"^```python\n(.*?)^```$", README.read_text(), re.MULTILINE | re.DOTALL)
+TUTORIAL = Path(__file__).parents[3] / "docs/tutorial/partitions.md"
 WRITERS = 4
 VISITS = 10
 
@@ -30,8 +31,12 @@ def run(blocks: Sequence[str], urls: Sequence[str]) -> dict[str, object]:
     return names
 
 
-def test_readme_examples_run(own: Cluster, capsys: pytest.CaptureFixture[str]) -> None:
+def test_readme_examples_run_after_the_tutorial(own: Cluster, capsys: pytest.CaptureFixture[str]) -> None:
     assert len(BLOCKS) > 5
+    written = dict(re.findall(r"\bput \d (\w+) (\w+)", TUTORIAL.read_text()))
+    assert "cart" in written
+    with Client(own.urls) as client:
+        assert client.session().set(written, acks="all", wait=30).enough
     run(BLOCKS, own.urls)
     printed = capsys.readouterr().out.splitlines()
     assert printed[:4] == ["hello", '["tea"]', "greeting", '["bread", "jam"]']
