@@ -6,7 +6,7 @@ use std::io::{BufRead, BufReader, Write};
 use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
 
 use causeway_testkit::causeway;
-use causeway_testkit::pages::{Example, examples, matches, section};
+use causeway_testkit::pages::{Example, examples, lines_to_type, matches, section};
 
 pub(crate) const README: &str = include_str!("../../../README.md");
 pub(crate) const TUTORIAL: &str = include_str!("../../../docs/tutorial/partitions.md");
@@ -81,5 +81,27 @@ fn tutorial_works_with_processes() {
     shell.run(r#"cargo() { [ "$1 $2 $3" = 'run --release --' ] && exec "$BINARY" "${@:4}"; }"#);
     let in_namespace = examples(section(TUTORIAL, "### Processes")).into_iter().filter(|it| it.output.is_some());
     in_namespace.for_each(|example| shell.check(&example));
-    shell.paste(TUTORIAL, &["## Write and read"]);
+    shell.paste(TUTORIAL, &["## Write and read", "## Four reference scenarios"]);
+    same_key_has_both_outcomes(&mut shell);
+}
+
+/// Repeats the fourth scenario, whose outcome depends on timing, and compares it with the two outputs that the page shows.
+fn same_key_has_both_outcomes(shell: &mut Shell) {
+    const HEADING: &str = "### 4. A partition with the same key";
+    let lines = Vec::from_iter(lines_to_type(TUTORIAL, HEADING));
+    let blocks = section(TUTORIAL, HEADING).split("```text\n").skip(1);
+    let outputs = Vec::from_iter(blocks.filter_map(|block| block.split("\n```").next()));
+    let [conflict, no_conflict] = outputs[..] else { panic!("the page shows {outputs:?}") };
+
+    let has_conflict = (0..20).any(|_| {
+        let printed = shell.run(&lines.join("\n"));
+        assert!(printed == conflict || printed == no_conflict, "{printed}");
+        printed == conflict
+    });
+    assert!(has_conflict, "the writes were never concurrent");
+
+    shell.run(lines[0]);
+    // This stands for the reader's pause: it waits until node0 has the first write.
+    shell.run("get 0 key $first");
+    assert_eq!(shell.run(&lines[1..].join("\n")), no_conflict);
 }

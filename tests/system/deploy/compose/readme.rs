@@ -58,11 +58,26 @@ async fn pasted_readme_leads_to_the_trace_of_the_partition() {
     paste_readme(&mut clone).await;
     clone.shell.paste(ORDERED, &["## An example"]);
     clone.shell.paste(APPLICATION, &["## The layout"]);
+    assert_eq!(clone.shell.run("git status --porcelain"), "", "git must ignore a user's settings");
     let with_layout = containers();
     clone.shell.run("docker compose up -d");
     assert_eq!(containers(), with_layout, "a later start keeps the settings");
     clone.shell.paste(APPLICATION, &["## Install the shop", "## Run it on one machine"]);
-    clone.shell.run("cd ../.. && docker compose down -v");
+    clone.shell.run("cd ../..");
+    misspelt_settings_are_reported(&mut clone).await;
+    clone.shell.run("docker compose down -v");
+}
+
+/// A node names each unknown setting in its log, whether the setting is in the override file or in `.env`.
+async fn misspelt_settings_are_reported(clone: &mut Clone) {
+    clone.shell.run("sed -i s/CAUSEWAY_REDIS_CACHE/CAUSEWAY_REDIS_CASH/ docker-compose.override.yml");
+    clone.adds(".env", "CAUSEWAY_RESOLV=newest");
+    clone.shell.run("docker compose up -d --no-deps node0");
+    for name in ["CAUSEWAY_REDIS_CASH ", "CAUSEWAY_RESOLV "] {
+        until(async || log("node0").contains(name).then_some(()), async || log("node0")).await;
+    }
+    // The step `artefacts` builds a release in this clone.
+    clone.shell.run("git checkout .env && rm docker-compose.override.yml");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -102,14 +117,13 @@ async fn paste_readme(clone: &mut Clone) {
         let started = until(async || Some(log(node)).filter(|log| log.contains(&last_line)), async || log(node)).await;
         assert!(!started.contains("no tokens"), "{started}");
     }
-    clone.shell.paste(README, &["## Try a partition", "## Connect a Redis client"]);
+    clone.shell.paste(README, &["## Try a partition"]);
     until_jaeger_shows_the_partition().await;
-    clone.shell.paste(README, &["## Ids, locks and queues"]);
+    clone.shell.paste(README, &["## Connect a Redis client"]);
     // An active-active database would usually give the same replies, so a metric must prove that the writes were ordered. At least one
     // of the two nodes is not the primary, and has forwarded its write.
     let metrics = clone.shell.run("curl -sS 'http://127.0.0.1:800[1-2]/metrics'");
     assert!(metrics.contains("causeway_redis_ordered_batches_total{outcome=\"forwarded\"} 1"), "{metrics}");
-    clone.shell.paste(README, &["## Use it"]);
 }
 
 /// Reloads the README's link until the newest trace has the spans of its picture.
