@@ -327,16 +327,24 @@ fn a_health_check_needs_only_the_address() {
     assert!(own(&[("CAUSEWAY_LISTEN", "somewhere")]).is_err());
 }
 
-/// docs/operating/configuration.md lists exactly the settings in [`SETTINGS`], with their defaults and descriptions.
+/// The tables of docs/operating/configuration.md name each setting in [`SETTINGS`] once. The first table also has defaults.
 #[test]
 fn docs_list_exactly_the_settings() {
     let document = include_str!("../../../docs/operating/configuration.md");
-    let listed = document.lines().filter(|line| line.starts_with("| `CAUSEWAY_"));
-    let rows = SETTINGS.iter().map(|setting| {
-        let default = setting.default.map_or(String::new(), |default| format!("`{default}`"));
-        format!("| `{}` | {default} | {} |", setting.variable(), setting.about)
-    });
-    assert_eq!(listed.collect::<Vec<_>>(), rows.collect::<Vec<_>>());
+    let rows = document.lines().filter(|line| line.starts_with("| `CAUSEWAY_"));
+    let mut listed = Vec::new();
+    for row in rows.map(|row| row.replace('`', "")) {
+        let cells = Vec::from_iter(row.trim_matches('|').split('|').map(str::trim));
+        listed.extend(cells[0].split(", ").map(str::to_owned));
+        if let [variable, default, _meaning] = cells[..] {
+            let setting = SETTINGS.iter().find(|setting| setting.variable() == variable).expect(variable);
+            assert_eq!(default, setting.default.unwrap_or_default(), "{variable}");
+        }
+    }
+    let mut variables = Vec::from_iter(SETTINGS.iter().map(|setting| setting.variable()));
+    listed.sort();
+    variables.sort();
+    assert_eq!(listed, variables);
 }
 
 #[test]

@@ -163,6 +163,7 @@ async fn metrics_keep_their_names_types_and_labels() {
 fn alerts_have_runbooks_and_name_real_metrics() {
     let alerts = include_str!("../../../deploy/prometheus/alerts.yml");
     let page = include_str!("../../../docs/operating/observability.md");
+    let details = include_str!("../../../docs/internals/limits-details.md");
     let runbooks = include_str!("../../../docs/help/troubleshooting.md");
     let names: BTreeSet<&str> = alerts.lines().filter_map(|line| line.trim().strip_prefix("- alert: ")).collect();
     assert!(names.len() > 10, "{names:?}");
@@ -173,7 +174,7 @@ fn alerts_have_runbooks_and_name_real_metrics() {
         assert!(rule.contains("runbook: docs/help/troubleshooting.md#findings\n"), "{rule}");
     }
     let is_part = |letter: char| letter.is_ascii_alphanumeric() || letter == '_';
-    for text in [alerts, runbooks, page] {
+    for text in [alerts, runbooks, page, details] {
         for word in text.split(|letter| !is_part(letter)).filter(|word| word.starts_with("causeway_")) {
             let name = word.strip_suffix("_bucket").unwrap_or(word);
             assert!(INTERFACE.lines().any(|line| line.split(' ').next() == Some(name)), "{name} is no metric");
