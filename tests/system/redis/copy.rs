@@ -20,7 +20,7 @@ use causeway_testkit::{Authority, Cluster, Run, TlsFiles, causeway, free_ports, 
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-const MOVING: &str = include_str!("../../../docs/redis/moving.md");
+const MOVING: &str = include_str!("../../../docs/redis/migration.md");
 const DEBUG: [&str; 2] = ["--enable-debug-command", "yes"];
 /// In the year 2100.
 const END: u64 = 4_102_444_800_123;
@@ -180,7 +180,7 @@ async fn the_page_moves_a_redis_in_and_back() {
     let (keys, program) = (fill(&mut redis.client()), causeway().get_program().to_str().unwrap().to_owned());
     let before = contents(&redis);
     let mut screen = String::new();
-    let headings = ["## Moving in", "## The way back", "## Only some keys"];
+    let headings = ["## Migrate from Redis", "## Migrate back to Redis", "## Only some keys"];
     for line in headings.into_iter().flat_map(|heading| lines_to_type(MOVING, heading)) {
         let word = |word: &str| match word {
             "causeway" => program.clone(),
