@@ -8,7 +8,7 @@ pub(crate) struct Setting {
     pub(crate) key: &'static str,
     /// The value if neither the file, the environment nor the command line sets one.
     pub(crate) default: Option<&'static str>,
-    /// The description in `causeway settings` and docs/operating/configuration.md.
+    /// The description in `causeway settings`.
     pub(crate) about: &'static str,
 }
 

@@ -10,9 +10,7 @@ use crate::error::{Result, refusal};
 /// Refuses a command that needs data which the node may lack.
 pub(super) fn check(call: &Call) -> Result<()> {
     let spec = call.spec;
-    if matches!(spec.access, Access::Open | Access::Keyless)
-        || spec.group == Group::Messages
-        || reads_held_strings(call)?
+    if matches!(spec.access, Access::Open | Access::Keyless) || spec.group == Group::PubSub || reads_held_strings(call)?
     {
         return Ok(());
     }

@@ -115,7 +115,7 @@ fn describe(spec: &CommandSpec) -> Reply {
 fn entry(spec: &CommandSpec, name: &str, arity: i64, key_positions: [i64; 3], subcommands: Vec<Reply>) -> Reply {
     let flag = match spec.access {
         Access::Open => Some("no_auth"),
-        _ if spec.group == Group::Messages => Some("pubsub"),
+        _ if spec.group == Group::PubSub => Some("pubsub"),
         Access::Keyless | Access::Script => None,
         Access::Read => spec.is_tracked().then_some("readonly"),
         Access::Write | Access::Update => Some("write"),
@@ -147,7 +147,7 @@ fn document(spec: &CommandSpec) -> Reply {
         Group::Lists => "list",
         Group::Streams => "stream",
         Group::Transactions => "transactions",
-        Group::Messages => "pubsub",
+        Group::PubSub => "pubsub",
         Group::Scripts => "scripting",
         Group::Connection => "connection",
         Group::Server => "server",

@@ -90,7 +90,7 @@ pub(super) enum Group {
     Scans,
     Transactions,
     Scripts,
-    Messages,
+    PubSub,
     Connection,
     Server,
 }
@@ -305,7 +305,7 @@ impl CommandSpec {
 
     /// Whether the command may change a key.
     pub(crate) fn writes_keys(&self) -> bool {
-        self.access.writes() && self.group != Group::Messages
+        self.access.writes() && self.group != Group::PubSub
     }
 
     /// Whether the command may make the data grow.
@@ -324,7 +324,7 @@ impl CommandSpec {
 
     /// Whether the reply is about the node that runs the command.
     pub(crate) fn describes_node(&self) -> bool {
-        self.group == Group::Server || (self.group == Group::Messages && !self.access.writes())
+        self.group == Group::Server || (self.group == Group::PubSub && !self.access.writes())
     }
 
     /// Whether the command works on the client's connection, or on other connections of its node.

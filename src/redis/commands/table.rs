@@ -13,7 +13,7 @@ use super::Flag::{
     Untracked, WaitsForDisks, WaitsForPeers, WaitsForPrimary, Walks,
 };
 use super::Group::{
-    Bits, Connection, Counters, Expiry, HyperLogLogs, Keys, Messages, Scans, Scripts, Server, Strings, Transactions,
+    Bits, Connection, Counters, Expiry, HyperLogLogs, Keys, PubSub, Scans, Scripts, Server, Strings, Transactions,
 };
 use super::expiry::{self, MILLIS, SECONDS, UNIX_MILLIS, UNIX_SECONDS};
 use super::key_positions::KeyPositions::{
@@ -182,29 +182,29 @@ const OF_NODE: &[CommandSpec] = &[
         .help("0|1 nodes milliseconds", "Like WAIT, and may wait for this node's disk, too")
         .with(&[Alone, WaitsForDisks, NotInScripts]),
 
-    command(Messages, "publish", 3, Write, NoKeys, |call| pubsub::publish(call, false))
+    command(PubSub, "publish", 3, Write, NoKeys, |call| pubsub::publish(call, false))
         .help("channel message", "Publishes a message to the subscribers of all nodes"),
-    command(Messages, "spublish", 3, Write, Channel, |call| pubsub::publish(call, true))
+    command(PubSub, "spublish", 3, Write, Channel, |call| pubsub::publish(call, true))
         .help("shardchannel message", "Publishes a message to a shard channel"),
-    command(Messages, "subscribe", -2, Read, NoKeys, pubsub::subscribe)
+    command(PubSub, "subscribe", -2, Read, NoKeys, pubsub::subscribe)
         .help("channel [channel ...]", "Subscribes to channels").with(&[ForSentinel])
         .subscribing(Subscription::Begins(Topic::Channel)),
-    command(Messages, "psubscribe", -2, Read, NoKeys, pubsub::psubscribe)
+    command(PubSub, "psubscribe", -2, Read, NoKeys, pubsub::psubscribe)
         .help("pattern [pattern ...]", "Subscribes to the channels that match").with(&[ForSentinel])
         .subscribing(Subscription::Begins(Topic::Pattern)),
-    command(Messages, "ssubscribe", -2, Read, Channels, pubsub::subscribe)
+    command(PubSub, "ssubscribe", -2, Read, Channels, pubsub::subscribe)
         .help("shardchannel [shardchannel ...]", "Subscribes to shard channels")
         .subscribing(Subscription::Begins(Topic::ShardChannel)),
-    command(Messages, "unsubscribe", -1, Keyless, NoKeys, pubsub::unsubscribe)
+    command(PubSub, "unsubscribe", -1, Keyless, NoKeys, pubsub::unsubscribe)
         .help("[channel ...]", "Unsubscribes from channels").with(&[ForSentinel])
         .subscribing(Subscription::Ends(Topic::Channel)),
-    command(Messages, "punsubscribe", -1, Keyless, NoKeys, pubsub::unsubscribe)
+    command(PubSub, "punsubscribe", -1, Keyless, NoKeys, pubsub::unsubscribe)
         .help("[pattern ...]", "Unsubscribes from patterns").with(&[ForSentinel])
         .subscribing(Subscription::Ends(Topic::Pattern)),
-    command(Messages, "sunsubscribe", -1, Keyless, Channels, pubsub::unsubscribe)
+    command(PubSub, "sunsubscribe", -1, Keyless, Channels, pubsub::unsubscribe)
         .help("[shardchannel ...]", "Unsubscribes from shard channels")
         .subscribing(Subscription::Ends(Topic::ShardChannel)),
-    command(Messages, "pubsub", -2, Read, NoKeys, pubsub::pubsub)
+    command(PubSub, "pubsub", -2, Read, NoKeys, pubsub::pubsub)
         .help("CHANNELS [pattern]|NUMSUB [channel ...]|NUMPAT|SHARDCHANNELS [pattern]|SHARDNUMSUB [channel ...]",
             "Describes this node's subscriptions"),
 

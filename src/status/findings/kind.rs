@@ -69,7 +69,7 @@ kinds! {
         "Start or connect a peer without damage. If there is none, restore a backup."
     OrderedSettingMissing "ordered-setting-missing" Critical
         "Ids, locks and jobs can repeat in a partition."
-        "Set CAUSEWAY_REDIS_ORDERED, CAUSEWAY_REDIS_ORDERED_MAJORITY, CAUSEWAY_REDIS_CACHE and CAUSEWAY_REDIS_SESSIONS as they were, and restart the node. With Compose, put them in .env and run docker compose up -d. If no write should require a quorum, set CAUSEWAY_REDIS_ORDERED=all."
+        "Set CAUSEWAY_REDIS_ORDERED, CAUSEWAY_REDIS_ORDERED_MAJORITY, CAUSEWAY_REDIS_CACHE and CAUSEWAY_REDIS_SESSIONS as they were, and restart the node. With Compose, put them in docker-compose.override.yml and run docker compose up -d. If no write should require a quorum, set CAUSEWAY_REDIS_ORDERED=all."
     ShardMapsDiffer "shard-maps-differ" Critical
         "Clients are sent to different addresses. If the slots differ, keys can land in the wrong shard."
         "Give all nodes of all shards the same CAUSEWAY_REDIS_SHARDS, and restart them one at a time. Wipe a node that rejects the right map."

@@ -370,7 +370,7 @@ def test_status_covers_all_shards(two_shards: tuple[Operator, ShardSet]) -> None
 def test_resizing_changes_only_the_address(two_shards: tuple[Operator, ShardSet]) -> None:
     operator, old = two_shards
     site = old.sites[0]
-    init, proxy, copies, fence, end = code_blocks("Resize, or move in")
+    init, proxy, copies, fence, end = code_blocks("Resize or migrate")
 
     def application(port: int, commands: str) -> list[str]:
         """Has only the old set's token and CA."""
@@ -434,7 +434,7 @@ def twemproxy(clusters: Sequence[Cluster], directory: Path) -> Iterator[int]:
 
 
 def test_redis_py_needs_the_documented_arguments_for_twemproxy(plain_clusters: list[Cluster], tmp_path: Path) -> None:
-    (snippet,) = code_blocks("Programs without a cluster mode")
+    (snippet,) = code_blocks("Applications without a cluster mode")
     use = (
         "keys = [f'key:{number}' for number in range(100)]\n"
         "assert all(client.set(key, key) for key in keys)\n"

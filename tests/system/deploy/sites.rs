@@ -23,7 +23,7 @@ const TYPED_SECTIONS: [(&str, &[&str]); 5] = [
     (
         BACKUP,
         &[
-            "## The follower as a service",
+            "## The backup agent as a service",
             "## Take a backup",
             "## Open a backup",
             "## Bring a prefix back",

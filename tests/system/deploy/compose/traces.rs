@@ -71,7 +71,7 @@ async fn whole_trace(trace_id: &str, restart: bool) {
 }
 
 /// A long cut under steady writes: the number of exported spans of failed pushes stays below the limit in
-/// docs/operating/observability.md, and every write still gets its spans.
+/// docs/internals/limits-details.md, and every write still gets its spans.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs Docker"]
 async fn long_partition_exports_bounded_spans() {

@@ -42,7 +42,7 @@ ssh single "sed -i 's/^data_dir/stop_on_change = 1\n&/' /etc/causeway/causeway.t
 eventually ssh single '. causeway-cluster/client.env; causeway get greeting'
 ssh single "sed -i 's/^data_dir/max_key_bytes = 100\n&/' /etc/causeway/causeway.toml && systemctl reload causeway"
 eventually ssh single ". causeway-cluster/client.env; causeway set $(printf %0101d 0) v 2>&1 | grep CAUSEWAY_MAX_KEY_BYTES"
-type_at single 'The follower as a service'
+type_at single 'The backup agent as a service'
 [ -z "$(ssh single systemd-analyze verify /etc/causeway-backup/causeway-backup.service 2>&1 | tee /dev/stderr)" ]
 eventually ssh single causeway backup --max-age 5m /var/lib/causeway-backup
 ssh single 'systemctl stop causeway-backup && ! systemctl is-failed causeway-backup'

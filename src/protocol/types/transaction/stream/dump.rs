@@ -1,6 +1,6 @@
 //! The [dump](crate::types::transaction::dump) of a stream.
 
-use super::{GroupName, GroupStart, NewId};
+use super::{GroupName, GroupStart, NewId, StreamSummary};
 use crate::types::record::{ConsumerGroup, End, EntryContent, PendingEntry, StreamId};
 use crate::types::transaction::dump::{DumpItem, InvalidDump, RestoreResult};
 use crate::types::transaction::keyspace::Keyspace;
@@ -29,7 +29,7 @@ impl Keyspace<'_> {
         for group in self.groups(key)? {
             let (name, group) = group?;
             let at = GroupName { key, name: &name };
-            write(self.dumped_group(at, &group)?)?;
+            write(self.dumped_group(at, &group, &stream)?)?;
             for consumer in self.consumers(at)? {
                 write(DumpItem::Consumer(consumer?.0[..].into()))?;
             }
@@ -43,10 +43,15 @@ impl Keyspace<'_> {
 
     /// A restored group has one position. If the group still awaits an entry that has arrived late, that position is before this entry.
     /// So the restored group may deliver some entries again, but skips none.
-    fn dumped_group<'a>(&self, at: GroupName<'a>, group: &ConsumerGroup) -> Result<DumpItem<'a>> {
+    fn dumped_group<'a>(
+        &self,
+        at: GroupName<'a>,
+        group: &ConsumerGroup,
+        stream: &StreamSummary,
+    ) -> Result<DumpItem<'a>> {
         let (last_delivered_id, entries_read) = match self.first_late_entry(at, group)? {
             Some(late) => (late.predecessor().unwrap_or_default(), None),
-            None => (group.last_id, self.group_lag(at, group, &self.stream_summary(at.key)?)?.entries_read),
+            None => (group.last_id, self.group_lag(at, group, stream)?.entries_read),
         };
         Ok(DumpItem::Group { name: at.name.into(), last_delivered_id, entries_read })
     }
