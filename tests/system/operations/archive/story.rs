@@ -113,7 +113,7 @@ async fn documented_commands_undo_a_flush_under_load() {
             }
         }
     }
-    for line in lines_to_type(BACKUP, "## Check the archive").chain(lines_to_type(BACKUP, "### A moment")) {
+    for line in lines_to_type(BACKUP, "## Check the archive").chain(lines_to_type(BACKUP, "### Point-in-time recovery")) {
         // A restore warns of so recent a moment, which the archive may not cover yet.
         let outcome = run(&line.replace("10m", "1s"));
         assert_eq!(outcome.code, Some(0), "{outcome:?}");
