@@ -155,7 +155,7 @@ pub(crate) const SETTINGS: &[Setting] = &[
     setting(
         "log_max_bytes",
         Some("1073741824"),
-        "Approximate size limit of the log of writes; a node that lacks older writes gets a state transfer",
+        "Approximate size limit of the op log; a node that lacks older writes gets a state transfer",
     ),
     setting(
         "cache_bytes",

@@ -121,7 +121,7 @@ pub(super) struct DamageView {
     /// Whether records of keys are damaged. Reads of some keys then fail until a state transfer from a peer replaces
     /// them.
     keys: bool,
-    /// Whether the log of writes is damaged. The node then drops the log up to there within a few seconds.
+    /// Whether the op log is damaged. The node then drops the log up to there within a few seconds.
     log: bool,
 }
 

@@ -24,7 +24,7 @@ pub(super) fn symptoms(report: &NodeReport, made: WallMs) -> Vec<Symptom> {
         symptoms.push(FindingKind::ReadOnly.at(node, "a write to the disk has failed"));
     }
     if let Some(damage) = report.damage {
-        let text = if damage.keys { DAMAGED_KEYS } else { "the log of writes is damaged" };
+        let text = if damage.keys { DAMAGED_KEYS } else { "the op log is damaged" };
         symptoms.push(FindingKind::Damage.at(node, text));
     }
     if let Some(transfer) = report.incoming_transfer {
