@@ -29,7 +29,7 @@ pub struct FenceArgs {
 }
 
 #[derive(Deserialize)]
-struct NodeIdentity {
+struct FencedNode {
     node: u32,
     cluster: String,
     peers: Vec<ListedNode>,
@@ -54,7 +54,7 @@ pub(super) async fn run(fence: &FenceArgs) -> Result<(), CliError> {
     let done = BTreeSet::from_iter(changed.iter().map(|node| (&node.cluster, node.node)));
     if problems.is_empty() {
         // A node that was not named would go on as before.
-        for NodeIdentity { cluster, peers, .. } in changed.iter().unique_by(|node| &node.cluster) {
+        for FencedNode { cluster, peers, .. } in changed.iter().unique_by(|node| &node.cluster) {
             let others = peers.iter().filter(|peer| peer.node.is_none_or(|node| !done.contains(&(cluster, node))));
             problems.extend(others.map(|peer| format!("--node lacks the peer at {}", escaped(&peer.address))));
         }
@@ -67,7 +67,7 @@ pub(super) async fn run(fence: &FenceArgs) -> Result<(), CliError> {
     Err(CliError::Negative(format!("only {summary}; repeat the command for the others: {}", problems.join("; "))))
 }
 
-async fn set(node: &NodeClient, is_fenced: bool) -> Result<NodeIdentity, CliError> {
+async fn set(node: &NodeClient, is_fenced: bool) -> Result<FencedNode, CliError> {
     let identity = node.fetch(&RawRequest::get("/status")).await?;
     node.ask(&RawRequest::json("PUT", "/fence", &json!({"fenced": is_fenced}))).await?;
     Ok(identity)
