@@ -71,9 +71,10 @@ fn transfer_report(progress: TransferProgress) -> TransferReport {
 impl Inspector {
     /// Call this once the node has started. Create only one inspector for a node, and clone it as needed.
     pub fn new(node: NodeHandle, recorder: Arc<Recorder>) -> Self {
+        let peer_count = node.members().count - 1;
         let state = InspectorState {
-            reports: PeerReports::new(node.members().count - 1),
-            findings: FindingSources::new(recorder.options.backup_max_age_ms),
+            reports: PeerReports::new(peer_count),
+            findings: FindingSources::new(node.members().own, peer_count, recorder.options.backup_max_age_ms),
             recorder,
             started: wall_now(),
             usage: OnceLock::new(),

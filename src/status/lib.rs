@@ -11,7 +11,9 @@ mod peer_reports;
 mod recorder;
 mod timings;
 
-pub use findings::{ConflictWalk, EndedFinding, Finding, FindingKind, Incidents, PastEvents, PrimaryChange, Severity};
+pub use findings::{
+    ConflictWalk, EndedFinding, Finding, FindingKind, Incidents, OngoingFinding, PastEvents, PrimaryChange, Severity,
+};
 pub use inspector::{Inspector, NodeStatus, ProcessUsage};
 pub use peer_reports::{PeerReport, PendingReport, REPORT_TIMEOUT};
 pub use recorder::{Recorder, StatusOptions};

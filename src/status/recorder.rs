@@ -4,11 +4,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use causeway_node::{NodeIncident, Observer, wall_now};
+use causeway_node::{NodeIncident, Observer, PushAttempt, wall_now};
 use causeway_protocol::causality::NodeId;
-use causeway_protocol::replica::{LinkId, OpRange};
+use causeway_protocol::replica::{LinkId, OpRange, PeerChange};
+use parking_lot::Mutex;
 
-use crate::findings::{CatchUpRates, FindingKind, Incidents};
+use crate::findings::{CatchUpRates, FindingKind, Incidents, Outages};
 use crate::timings::WriteTimings;
 
 #[derive(Clone, Debug)]
@@ -34,12 +35,19 @@ pub struct Recorder {
     pub(crate) timings: WriteTimings,
     pub(crate) incidents: Incidents,
     pub(crate) catch_up_rates: CatchUpRates,
+    pub(crate) outages: Mutex<Outages>,
 }
 
 impl Recorder {
     pub fn new(options: StatusOptions) -> Arc<Self> {
         let incidents = Incidents::new(options.incident_lifetime);
-        Arc::new(Self { options, timings: WriteTimings::default(), incidents, catch_up_rates: CatchUpRates::default() })
+        Arc::new(Self {
+            options,
+            timings: WriteTimings::default(),
+            incidents,
+            catch_up_rates: CatchUpRates::default(),
+            outages: Mutex::default(),
+        })
     }
 }
 
@@ -51,6 +59,18 @@ impl Observer for Recorder {
     fn acknowledged(&self, peer: NodeId, _ops: &[OpRange], _by_state: bool, latencies: &[(u64, Duration)]) {
         if !latencies.is_empty() {
             self.timings.acknowledged(peer, latencies, wall_now());
+        }
+    }
+
+    fn peer(&self, link: LinkId, _node: Option<NodeId>, change: PeerChange) {
+        self.outages.lock().record_change(link, change, wall_now());
+    }
+
+    fn tried(&self, attempt: &PushAttempt) {
+        if let Some((_, error)) = &attempt.error {
+            self.outages.lock().record_error(attempt.link, error);
+        } else if let Some(node) = attempt.node {
+            self.outages.lock().record_response(attempt.link, node, wall_now());
         }
     }
 

@@ -4,7 +4,7 @@ use axum::extract::{Request, State};
 use axum::response::Response;
 use causeway_node::wall_now;
 use causeway_protocol::causality::WallMs;
-use causeway_status::{EndedFinding, Finding, FindingKind, PastEvents, PrimaryChange};
+use causeway_status::{EndedFinding, Finding, FindingKind, OngoingFinding, PastEvents, PrimaryChange};
 use serde::Serialize;
 use utoipa::ToSchema;
 
@@ -40,8 +40,11 @@ struct VerdictView<'a> {
 #[derive(Serialize, ToSchema)]
 #[schema(as = History)]
 struct HistoryView {
-    /// The findings that have ended, unless they lasted less than two seconds.
+    /// The findings that have ended, unless they lasted less than two seconds. A peer that was unreachable from this node is listed
+    /// however short that was. Waiting for peers in the first minute after the start is left out.
     findings: Vec<EndedView>,
+    /// The findings that have not ended, by the same rules.
+    ongoing: Vec<OngoingView>,
     /// The changes of the primary of the ordered databases.
     primaries: Vec<PrimaryView>,
 }
@@ -57,6 +60,15 @@ struct EndedView {
     ended: String,
 }
 
+/// A finding that has not ended. Its time is by this node's clock.
+#[derive(Serialize, ToSchema)]
+#[schema(as = OngoingFinding)]
+struct OngoingView {
+    finding: FindingView,
+    #[schema(format = DateTime)]
+    began: String,
+}
+
 /// A change of the primary.
 #[derive(Serialize, ToSchema)]
 #[schema(as = PrimaryChange)]
@@ -69,15 +81,20 @@ struct PrimaryView {
 }
 
 impl HistoryView {
-    fn new(PastEvents { findings, primaries }: PastEvents, access: &KeyAccess) -> Self {
+    fn new(PastEvents { findings, ongoing, primaries }: PastEvents, access: &KeyAccess) -> Self {
         let ended = |EndedFinding { finding, began, ended }| EndedView {
             finding: FindingView::new(finding, access),
             began: time(began),
             ended: time(ended),
         };
+        let open = |OngoingFinding { finding, began }| OngoingView {
+            finding: FindingView::new(finding, access),
+            began: time(began),
+        };
         let changed = |PrimaryChange { at, primary }| PrimaryView { at: time(at), node: primary };
         Self {
             findings: findings.into_iter().map(ended).collect(),
+            ongoing: ongoing.into_iter().map(open).collect(),
             primaries: primaries.into_iter().map(changed).collect(),
         }
     }

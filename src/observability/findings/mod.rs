@@ -62,8 +62,8 @@ impl Worker for FindingWorker {
     }
 }
 
-/// Runs extra checks after a link has failed or recovered. With the periodic check alone, the history of findings would miss a
-/// short partition, and would overstate a long one by up to three seconds.
+/// Runs extra checks after a link has failed or recovered. With the periodic check alone, the history of findings would overstate
+/// a partition by up to three seconds.
 struct PartitionWorker {
     inspector: Inspector,
     were_unreachable: Vec<bool>,

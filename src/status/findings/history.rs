@@ -1,16 +1,22 @@
-//! What has happened since the node's start: the findings that have ended, and the changes of the primary. Both are kept only in
-//! memory. The node computes its findings periodically, so the recorded end of a finding can be up to one interval late.
+//! What has happened since the node's start: the findings, and the changes of the primary. Both are kept only in memory.
+//!
+//! The node computes its findings periodically, so the recorded end of a finding can be up to one interval late, and a short finding
+//! is missed. But even a short partition explains a conflict. So the history adds each [outage](super::outages) that no recorded
+//! finding covers.
 
 use std::collections::VecDeque;
 
-use causeway_protocol::causality::WallMs;
+use causeway_protocol::causality::{NodeId, WallMs};
 
+use super::outages::{self, Outage, Outages};
 use super::{Finding, FindingKind};
 
 /// The node keeps this many findings, and as many changes of the primary.
 const MAX_EVENTS: usize = 200;
 /// A finding that lasts less than this is not recorded. Reports that arrive a moment apart cause such findings.
 const MIN_DURATION_MS: u64 = 2_000;
+/// Nodes that are started together may take this long to reach each other. Waiting for them is no event.
+const MAX_START_UP_MS: u64 = 60_000;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EndedFinding {
@@ -21,6 +27,13 @@ pub struct EndedFinding {
     pub ended: WallMs,
 }
 
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct OngoingFinding {
+    /// The latest version of the finding.
+    pub finding: Finding,
+    pub began: WallMs,
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PrimaryChange {
     pub at: WallMs,
@@ -28,11 +41,12 @@ pub struct PrimaryChange {
     pub primary: Option<u32>,
 }
 
-/// Both lists have the oldest event first.
-#[derive(Clone, Debug, Default)]
+/// All lists have the oldest event first.
+#[derive(Clone, Debug)]
 pub struct PastEvents {
-    pub findings: VecDeque<EndedFinding>,
-    pub primaries: VecDeque<PrimaryChange>,
+    pub findings: Vec<EndedFinding>,
+    pub ongoing: Vec<OngoingFinding>,
+    pub primaries: Vec<PrimaryChange>,
 }
 
 /// A finding that has not ended.
@@ -70,20 +84,34 @@ impl OpenFinding {
             self.longest_ms = lasted_ms;
         }
     }
+
+    fn has_lasted(&self) -> bool {
+        self.last_seen.0.saturating_sub(self.began.0) >= MIN_DURATION_MS
+    }
 }
 
-#[derive(Default)]
 pub(super) struct FindingHistory {
+    own: NodeId,
+    peer_count: usize,
+    started: WallMs,
     open: Vec<OpenFinding>,
-    pub(super) past: PastEvents,
+    ended: VecDeque<EndedFinding>,
+    primaries: VecDeque<PrimaryChange>,
+    /// A copy of the recorder's outages, so that the node's threads never wait for the history.
+    pub(super) outages: Outages,
 }
 
 impl FindingHistory {
+    pub(super) fn new(own: NodeId, peer_count: usize, started: WallMs) -> Self {
+        let (open, ended, primaries, outages) = Default::default();
+        Self { own, peer_count, started, open, ended, primaries, outages }
+    }
+
     pub(super) fn record(&mut self, findings: &[Finding], primary: Option<u32>, now: WallMs) {
-        for open in self.open.extract_if(.., |open| open.latest.is_over(findings)) {
-            if open.last_seen.0.saturating_sub(open.began.0) >= MIN_DURATION_MS {
+        for open in Vec::from_iter(self.open.extract_if(.., |open| open.latest.is_over(findings))) {
+            if open.has_lasted() && !self.is_start_up(&open) {
                 let ended = EndedFinding { finding: open.longest, began: open.began, ended: now.max(open.last_seen) };
-                push_bounded(&mut self.past.findings, ended);
+                push_bounded(&mut self.ended, ended);
             }
         }
         for finding in findings {
@@ -95,16 +123,47 @@ impl FindingHistory {
             open.record(finding, now);
             self.open.push(open);
         }
-        if self.past.primaries.back().and_then(|change| change.primary) != primary {
-            push_bounded(&mut self.past.primaries, PrimaryChange { at: now, primary });
+        if self.primaries.back().and_then(|change| change.primary) != primary {
+            push_bounded(&mut self.primaries, PrimaryChange { at: now, primary });
         }
+    }
+
+    pub(super) fn events(&self) -> PastEvents {
+        let is_listed = |open: &&OpenFinding| {
+            let is_outage = open.latest.kind == FindingKind::Unreachable && self.outages.is_ongoing(&open.latest.nodes);
+            is_outage || (open.has_lasted() && !self.is_start_up(open))
+        };
+        let listed = self.open.iter().filter(is_listed);
+        let mut ongoing =
+            Vec::from_iter(listed.map(|open| OngoingFinding { finding: open.latest.clone(), began: open.began }));
+        ongoing.sort_by_key(|ongoing| ongoing.began);
+
+        let is_covered = |outage: &Outage| {
+            self.ended.iter().any(|past| past.ended >= outage.began && past.finding.explains(past.began, outage))
+                || ongoing.iter().any(|ongoing| ongoing.finding.explains(ongoing.began, outage))
+        };
+        let missed = self.outages.ended().filter(|outage| !is_covered(outage)).collect();
+        let mut findings = Vec::from_iter(self.ended.iter().cloned().chain(outages::findings(self.own, missed)));
+        findings.sort_by_key(|past| past.ended);
+        findings.drain(..findings.len().saturating_sub(MAX_EVENTS));
+        PastEvents { findings, ongoing, primaries: self.primaries.iter().copied().collect() }
+    }
+
+    /// Whether the finding only says that the node has waited for its peers to start.
+    fn is_start_up(&self, open: &OpenFinding) -> bool {
+        use FindingKind::{CatchUpStalled, Loading, NoMajority, NoReport, Unordered, Unreachable};
+        let since = open.latest.since_ms.map_or(open.began, WallMs);
+        matches!(open.latest.kind, Unreachable | NoReport | Loading | CatchUpStalled | NoMajority | Unordered)
+            && !self.outages.had_all_responded(self.peer_count, since)
+            && open.last_seen.0.saturating_sub(self.started.0) < MAX_START_UP_MS
     }
 
     fn beginning(&self, new: &Finding, now: WallMs) -> WallMs {
         let since = new.since_ms.map_or(now, WallMs).min(now);
         let is_cut = |finding: &Finding| finding.kind == FindingKind::Unreachable;
         let is_cut_known = self.open.iter().any(|open| is_cut(&open.latest))
-            || self.past.findings.iter().any(|past| is_cut(&past.finding) && past.ended > since);
+            || self.ended.iter().any(|past| is_cut(&past.finding) && past.ended > since)
+            || self.outages.ended().any(|outage| outage.ended > since);
         match new.kind {
             // This node has already recorded a partition. When that partition ends, reports from the other side arrive, and
             // describe it again with its old start time. Use the current time instead, so that the same period is not recorded
@@ -118,7 +177,7 @@ impl FindingHistory {
     }
 }
 
-fn push_bounded<T>(events: &mut VecDeque<T>, event: T) {
+pub(super) fn push_bounded<T>(events: &mut VecDeque<T>, event: T) {
     if events.len() == MAX_EVENTS {
         events.pop_front();
     }
@@ -136,6 +195,14 @@ impl Finding {
 
     pub fn is_among(&self, others: &[Self]) -> bool {
         others.iter().any(|other| self.is_same_fault(other))
+    }
+
+    /// Whether this finding names the outage or its cause, and `began` before the outage ended.
+    fn explains(&self, began: WallMs, outage: &Outage) -> bool {
+        use FindingKind::{DiskSlow, DiskStalled, Unreachable};
+        matches!(self.kind, Unreachable | DiskSlow | DiskStalled)
+            && self.nodes.contains(&outage.peer)
+            && began <= outage.ended
     }
 
     fn is_same_fault(&self, other: &Self) -> bool {
@@ -158,78 +225,4 @@ impl Finding {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn at(node: u32, kind: FindingKind) -> Finding {
-        Finding::new(kind, vec![node], String::new())
-    }
-
-    fn cut(nodes: &[u32]) -> Finding {
-        Finding::new(FindingKind::Unreachable, nodes.into(), format!("{nodes:?}"))
-    }
-
-    #[test]
-    fn another_setting_is_another_fault_but_another_figure_is_not() {
-        let reworded = |kind| at(1, kind).is_same_fault(&Finding { message: "other".to_owned(), ..at(1, kind) });
-        assert!(!reworded(FindingKind::SettingsDiffer) && reworded(FindingKind::DiskLow));
-    }
-
-    #[test]
-    fn fault_is_not_over_while_its_node_is_unreachable() {
-        let draining = at(1, FindingKind::Draining);
-        assert!(!draining.is_over(&[at(1, FindingKind::Unreachable)]));
-        assert!(draining.is_over(&[at(2, FindingKind::Unreachable), at(2, FindingKind::Draining)]));
-    }
-
-    #[test]
-    fn partition_that_begins_and_ends_link_by_link_is_one_event() {
-        let mut history = FindingHistory::default();
-        let first = Finding { since_ms: Some(500), ..cut(&[2]) };
-        let samples =
-            [vec![first], vec![cut(&[1]), cut(&[2])], vec![cut(&[1, 2])], vec![cut(&[1, 2])], vec![cut(&[1])], vec![]];
-        for (second, findings) in (1..).zip(samples) {
-            assert!(history.past.findings.is_empty());
-            history.record(&findings, None, WallMs(1_000 * second));
-        }
-        assert_eq!(
-            history.past.findings,
-            [EndedFinding { finding: cut(&[1, 2]), began: WallMs(500), ended: WallMs(6_000) }]
-        );
-    }
-
-    #[test]
-    fn other_side_of_a_partition_is_no_second_event() {
-        let of_other_side = Finding { since_ms: Some(1_000), ..cut(&[1]) };
-        for at_healing in [vec![of_other_side.clone()], vec![cut(&[0]), of_other_side]] {
-            let mut history = FindingHistory::default();
-            for (second, findings) in [(1, vec![cut(&[0])]), (8, vec![cut(&[0])]), (9, at_healing), (10, vec![])] {
-                history.record(&findings, None, WallMs(1_000 * second));
-            }
-            assert_eq!(Vec::from_iter(history.past.findings.iter().map(|past| &past.finding)), [&cut(&[0])]);
-        }
-    }
-
-    #[test]
-    fn lag_does_not_begin_with_its_oldest_write() {
-        let mut history = FindingHistory::default();
-        history.record(&[Finding { since_ms: Some(0), ..at(1, FindingKind::ReplicationLags) }], None, WallMs(60_000));
-        history.record(&[], None, WallMs(61_000));
-        assert!(history.past.findings.is_empty());
-    }
-
-    #[test]
-    fn findings_of_two_seconds_stay_until_two_hundred_more_have_ended() {
-        let mut history = FindingHistory::default();
-        for round in 0..=MAX_EVENTS as u64 {
-            for (began, lasted_ms) in [(10_000 * round, 1_999), (10_000 * round + 5_000, 2_000)] {
-                history.record(&[cut(&[1])], None, WallMs(began));
-                history.record(&[cut(&[1])], Some(0), WallMs(began + lasted_ms));
-                history.record(&[], Some(0), WallMs(began + 3_000));
-            }
-        }
-        let PastEvents { findings, primaries } = history.past;
-        assert_eq!([findings.len(), primaries.len()], [MAX_EVENTS; 2]);
-        assert_eq!([findings[0].began, findings[1].began], [WallMs(15_000), WallMs(25_000)]);
-    }
-}
+mod tests;

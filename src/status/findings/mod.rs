@@ -13,6 +13,7 @@ mod conflicts;
 mod history;
 mod incidents;
 mod kind;
+mod outages;
 mod own;
 mod reported;
 mod sessions;
@@ -23,6 +24,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use causeway_node::wall_now;
+use causeway_protocol::causality::NodeId;
 use causeway_protocol::format::report::{NodeReport, Symptom};
 use causeway_storage::StorageError;
 use parking_lot::Mutex;
@@ -33,9 +35,10 @@ pub(super) use self::catch_up_rates::CatchUpRates;
 use self::conflicts::ConflictCounter;
 pub use self::conflicts::ConflictWalk;
 use self::history::FindingHistory;
-pub use self::history::{EndedFinding, PastEvents, PrimaryChange};
+pub use self::history::{EndedFinding, OngoingFinding, PastEvents, PrimaryChange};
 pub use self::incidents::Incidents;
 pub use self::kind::{FindingKind, Severity};
+pub(super) use self::outages::Outages;
 use crate::Inspector;
 
 /// The findings ignore a peer's report that is older than this. A node asks its peers for reports every 15 s.
@@ -114,14 +117,14 @@ pub(super) struct FindingSources {
 }
 
 impl FindingSources {
-    pub(super) fn new(backup_max_age_ms: Option<u64>) -> Self {
+    pub(super) fn new(own: NodeId, peer_count: usize, backup_max_age_ms: Option<u64>) -> Self {
         Self {
             backup: BackupTracker::new(backup_max_age_ms),
             checked: Mutex::default(),
             conflicts: Mutex::default(),
             last_conflicts: Mutex::default(),
             last_kinds: Mutex::default(),
-            history: Mutex::default(),
+            history: FindingHistory::new(own, peer_count, wall_now()).into(),
         }
     }
 }
@@ -143,13 +146,20 @@ impl Inspector {
         }
         *self.state.findings.last_kinds.lock() = findings.iter().map(|finding| finding.kind).collect();
         let primary = own.group.and_then(|group| group.primary).map(|node| node.0);
-        self.state.findings.history.lock().record(&findings, primary, wall_now());
+        let mut history = self.state.findings.history.lock();
+        history.outages = self.state.recorder.outages.lock().clone();
+        history.record(&findings, primary, wall_now());
         Ok(findings)
     }
 
-    /// Returns the findings that have ended and the changes of the primary, as of the last call of [`findings`](Self::findings).
+    /// Returns the history of the findings and the changes of the primary, as of the last call of [`findings`](Self::findings).
     pub fn past_events(&self) -> PastEvents {
-        self.state.findings.history.lock().past.clone()
+        let mut events = self.state.findings.history.lock().events();
+        let needs_majority = self.node.ordering().settings().is_some_and(|ordered| ordered.needs_majority);
+        for EndedFinding { finding, .. } in &mut events.findings {
+            finding.remedy = finding.kind.remedy_in(self.node.members().count, needs_majority);
+        }
+        events
     }
 
     /// Counts the conflicts, and returns their findings. While disk reads are slow, counts in the background and returns the

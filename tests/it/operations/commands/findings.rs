@@ -49,6 +49,27 @@ async fn ended_findings_and_primaries_are_listed_on_request() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn history_has_each_short_partition() {
+    let (cluster, _) = cluster(&[]).await;
+    let api = cluster.api(0);
+    cluster.until_acknowledged().await;
+    cluster.until_healthy().await;
+    for _ in 0..5 {
+        cluster.isolate(1);
+        let peer = api.until_peer(1, |peer| peer["away_since"].is_string()).await;
+        cluster.heal();
+        api.until_healthy().await;
+        let is_this_partition = |past: &Value| {
+            past["finding"]["kind"] == "unreachable"
+                && past["finding"]["nodes"] == json!([1])
+                && past["ended"].as_str() >= peer["away_since"].as_str()
+        };
+        let has_it = |verdict: &Value| verdict["history"]["findings"].as_array().unwrap().iter().any(is_this_partition);
+        api.until_shows("/findings?history=true", has_it).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn status_begins_with_the_findings_and_check_fails_for_any() {
     let (node, port, _directory) = alone().await;
     node.api.until_healthy().await;
