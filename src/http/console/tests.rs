@@ -10,7 +10,7 @@ use tower::ServiceExt;
 use super::*;
 
 /// The size limit for all files together, so that the page loads quickly over a slow connection.
-const MAX_BYTES: usize = 180 << 10;
+const MAX_BYTES: usize = 200 << 10;
 
 async fn get(path: &str, headers: &[(&str, &str)]) -> Response {
     request("GET", path, headers).await

@@ -37,7 +37,7 @@ async function send(path, options, sent) {
   try {
     response = await fetch(`.${path}`, { ...options, headers, cache: "no-store", redirect: "error" });
   } catch {
-    throw new ApiError("This node does not answer.");
+    throw new ApiError("This node does not respond.");
   }
   if (response.ok) return response;
   const body = await response.json().catch(() => ({}));
@@ -45,7 +45,7 @@ async function send(path, options, sent) {
 }
 
 function errorMessage(status, { title, detail, prefix }) {
-  if (!detail) return `This node answered ${status}.`;
+  if (!detail) return `This node responded with status ${status}.`;
   const advice = status === 403 && typeof prefix === "string" ? " Enter a prefix that the token covers." : "";
   return `${title}: ${detail}.${advice}`;
 }
@@ -66,7 +66,7 @@ async function call(path, options, signal) {
 async function fetchJson(path, options = {}, timeoutMs = TIMEOUT_MS) {
   const response = await call(path, options, () => AbortSignal.timeout(timeoutMs));
   return response.json().catch(() => {
-    throw new ApiError("This node's answer is incomplete.");
+    throw new ApiError("This node's response is incomplete.");
   });
 }
 
@@ -86,7 +86,7 @@ export async function knows(given) {
 export async function events(path, signal) {
   const response = await call(path, { headers: { Accept: "text/event-stream" } }, () => signal);
   if (response.headers.get("content-type")?.startsWith("text/event-stream")) return response.body;
-  throw new ApiError("This node did not answer with an event stream.");
+  throw new ApiError("This node did not respond with an event stream.");
 }
 
 function path(base, parameters) {

@@ -35,7 +35,7 @@ export function askForTokens(resume) {
   form.onsubmit = async (event) => {
     event.preventDefault();
     const given = field.value.trim();
-    if (!SENDABLE.test(given)) return refuse("A token has no blanks, and only ASCII characters.");
+    if (!SENDABLE.test(given)) return refuse("A token has no spaces, and only ASCII characters.");
     button.disabled = true;
     try {
       if (!(await api.knows(given))) return refuse("This node does not know that token.");

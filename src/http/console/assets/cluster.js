@@ -49,6 +49,9 @@ function link(from, to, self, at, find) {
   return { ...base, state: "unknown", last: its ? (its.away_since ? "cut" : "up") : null, heard };
 }
 
+/** Whether this node can't reach `node`. */
+export const isUnreachable = (cluster, node) => cluster.link(cluster.self, node)?.state === "cut";
+
 /** Pairs of nodes with both their links, each pair once. */
 export function pairs(cluster) {
   const found = [];

@@ -1,8 +1,8 @@
-// The view "Conflicts": keys whose values need a choice, each with a form that settles it.
+// The view "Conflicts": keys whose values need a choice, each with a form that resolves it.
 
 import * as api from "./api.js";
 import { needsMajority, unorderedWriteNotice } from "./databases.js";
-import { h, keyLink, problem, render, writeLink } from "./dom.js";
+import { h, keyLink, loading, problem, render, writeLink } from "./dom.js";
 import { databaseOf } from "./names.js";
 import { COLLECTIONS, collectionType, confirmations, content, countdown, lastExpiry, metadata, ttlUntil, version, withExpiries } from "./values.js";
 import { count } from "./words.js";
@@ -113,7 +113,7 @@ export class Conflicts {
     const none = next !== null ? "No conflict so far. The next page has further keys."
       : this.#query.after ? "No further key has a conflict."
       : this.#query.prefix ? "No key with this prefix has a conflict." : "No key has a conflict.";
-    render(this.#count, this.#error ? problem(this.#error) : !this.#loaded ? "Loading." : cards.length ? "" : none);
+    render(this.#count, this.#error ? problem(this.#error) : !this.#loaded ? loading() : cards.length ? "" : none);
     render(this.#list, cards.map((card, index) => this.#card(card, index)));
     render(this.#pages,
       this.#query.after ? h("button", { type: "button", onclick: () => this.#go({ ...this.#query, after: "" }) }, "First page") : null, " ",
@@ -125,19 +125,19 @@ export class Conflicts {
     const edited = () => (card.edited = true);
     const whole = !card.left_out;
     const database = databaseOf(card.key);
-    return h("form", { "data-key": card.key, class: "card", onsubmit: (event) => this.#settle(event, card), onchange: edited, oninput: edited },
+    return h("form", { "data-key": card.key, class: "card", onsubmit: (event) => this.#resolve(event, card), onchange: edited, oninput: edited },
       h("h2", {}, keyLink(card.key), h("small", {}, ` ${count(card.siblings.length + (card.left_out ?? 0), "value")}`)),
       h("fieldset", {}, h("legend", { class: "unseen" }, "The value to keep"),
         card.siblings.map((sibling, number) => option(name, `${index}-${number}`, sibling)),
         own(name, index, card.siblings)),
       needsMajority(this.#cluster, database) ? unorderedWriteNotice(database) : null,
-      confirmations(card.siblings, "Settling"),
-      card.newer ? h("p", { class: "notice", role: "status" }, "The key has changed. Settling replaces only what you see here. ",
+      confirmations(card.siblings, "Resolving"),
+      card.newer ? h("p", { class: "notice", role: "status" }, "The key has changed. Resolving replaces only what you see here. ",
         h("button", { type: "button", onclick: () => this.#renew(card) }, "Show what it holds now")) : null,
-      card.gone && !card.newer ? h("p", { class: "notice", role: "status" }, "Somebody has settled this key meanwhile, or a value has expired. ",
+      card.gone && !card.newer ? h("p", { class: "notice", role: "status" }, "Somebody has resolved this key meanwhile, or a value has expired. ",
         h("button", { type: "button", onclick: () => this.#drop(card) }, "Dismiss")) : null,
-      whole ? null : h("p", { class: "notice" }, `${count(card.left_out, "value")} did not fit on this page. Use the API to settle this key.`),
-      h("p", { class: "line" }, h("button", { type: "submit", class: "main", disabled: !whole || card.saving }, card.saving ? "Settling…" : "Settle"),
+      whole ? null : h("p", { class: "notice" }, `${count(card.left_out, "value")} did not fit on this page. Use the API to resolve this key.`),
+      h("p", { class: "line" }, h("button", { type: "submit", class: "main", disabled: !whole || card.saving }, card.saving ? "Resolving…" : "Resolve"),
         h("span", { class: "muted" }, card.siblings.length === 2 ? "replaces both values" : `replaces all ${card.siblings.length} values`)),
       card.error ? problem(card.error) : null);
   }
@@ -152,7 +152,7 @@ export class Conflicts {
     this.#draw();
   }
 
-  async #settle(event, card) {
+  async #resolve(event, card) {
     event.preventDefault();
     const form = event.currentTarget;
     const chosen = new FormData(form);
@@ -171,7 +171,7 @@ export class Conflicts {
       const written = await api.write(card.key, { ...kept, ttl: ttlUntil(kept.expires_at) }, card.context);
       this.#cards.delete(card.key);
       this.#page.keys = this.#page.keys.filter(({ key }) => key !== card.key);
-      this.#announce(["Settled ", keyLink(card.key), " by the write ", writeLink(written.dot), ", which goes to all nodes."]);
+      this.#announce(["Resolved ", keyLink(card.key), " by the write ", writeLink(written.dot), ", which goes to all nodes."]);
       this.#draw();
       (this.#list.querySelector("input") ?? this.element.querySelector("h1")).focus();
       this.#load();

@@ -3,10 +3,10 @@
 import { h } from "./dom.js";
 
 const KINDS = {
-  local: "is active-active: each node takes writes on its own, and they merge.",
-  ordered: "is ordered: the primary runs its Redis writes, and each node takes HTTP writes.",
+  local: "is active-active: each node accepts writes on its own, and they merge.",
+  ordered: "is ordered: the primary runs its Redis writes, and each node accepts HTTP writes.",
   cache: "is a cache: the nodes evict keys when it is full.",
-  sessions: "is for sessions: a delete wins against concurrent writes, so a log-out holds at every node.",
+  sessions: "is a session database: a delete wins against concurrent writes, so a logout holds at every node.",
 };
 
 export const describe = (database, kind) => `Database ${database} ${KINDS[kind]}`;
@@ -19,15 +19,15 @@ export function kindIn(cluster, database) {
   return sessions?.databases.includes(database) ? "sessions" : "active-active";
 }
 
-/** Whether a database has the majority setting. Only then is an HTTP write to it worth a warning. */
+/** Whether a database requires a quorum. Only then is an HTTP write to it worth a warning. */
 export function needsMajority(cluster, database) {
   const ordered = cluster?.self.facts.ordered;
   return Boolean(ordered?.majority && ordered.databases.includes(database));
 }
 
-/** Returns the warning that belongs before each control that writes to a database with the majority setting. */
+/** Returns the warning that belongs before each control that writes to a database that requires a quorum. */
 export function unorderedWriteNotice(database) {
   return h("p", { class: "notice", "data-key": "unordered" }, h("b", {}, `Database ${database} is ordered, but a change from this page is not. `),
-    "This node takes it at once, without the primary or a majority, and it merges with concurrent writes. ",
+    "This node accepts it at once, without the primary or a quorum, and it merges with concurrent writes. ",
     "So an id, a lock or a job can be given twice. While applications use this key, change it with a Redis client.");
 }

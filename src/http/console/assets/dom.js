@@ -129,6 +129,20 @@ export function keyLink(key, name = readable(key)) {
     name === "" ? text(name) : bdi("", shortened(name)));
 }
 
+/** Returns an empty panel of the view "Cluster". It is hidden until it has content, which begins with its `panelTitle`. */
+export function panel(id) {
+  return h("section", { id, class: "panel", "aria-labelledby": `${id}-title` });
+}
+
+export function panelTitle(id, title, note = null) {
+  return h("header", {}, h("h2", { id: `${id}-title` }, title), note ? h("p", { class: "muted" }, note) : null);
+}
+
+/** Says that a request is under way. */
+export function loading(words = "Loading…") {
+  return h("p", { class: "loading muted", role: "status" }, words);
+}
+
 /** The content of an empty cell. */
 export const NOTHING = "–";
 

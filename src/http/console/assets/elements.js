@@ -2,7 +2,7 @@
 
 import * as api from "./api.js";
 import { downloadButton } from "./bytes.js";
-import { h, problem } from "./dom.js";
+import { h, loading, problem } from "./dom.js";
 import { matchOfPattern, matchOfPrefix } from "./names.js";
 import { COLLECTIONS, collectionSummary, elementName, metadata, textOrBytes } from "./values.js";
 
@@ -64,7 +64,7 @@ export class Elements {
 
   view() {
     const page = this.#page;
-    if (!page) return this.#error ? problem(this.#error) : h("p", { class: "muted" }, "Loading.");
+    if (!page) return this.#error ? problem(this.#error) : loading();
     const cursors = this.#cursors;
     const button = (label, target) => h("button", { type: "button", disabled: !target, onclick: () => this.#go(target) }, label);
     const hasNext = page.next !== null && page.next !== cursors.at(-1);

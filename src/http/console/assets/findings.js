@@ -3,7 +3,7 @@
 import * as api from "./api.js";
 import { since } from "./cluster.js";
 import { h, keyLink } from "./dom.js";
-import { count, duration, when } from "./words.js";
+import { count, duration, when, withNodeNames } from "./words.js";
 
 /** The minimum time between two requests. */
 const REFRESH_MS = 700;
@@ -12,14 +12,16 @@ const REFRESH_MS = 700;
 let answer = null;
 let error = null;
 let nextRefresh = 0;
+let isRefreshing = false;
 /** The last history, with the time of its answer. It can be large, so it is asked for only while it is shown. */
 let past = null;
 let wantsHistory = false;
 
-/** Asks this node for the findings, unless it was asked a moment ago. Returns whether it has asked. */
+/** Asks this node for the findings, but not sooner than `REFRESH_MS` after the last time. Returns false if another call does so. */
 export async function refresh() {
-  if (performance.now() < nextRefresh) return false;
-  nextRefresh = Infinity;
+  if (isRefreshing) return false;
+  isRefreshing = true;
+  await new Promise((resume) => setTimeout(resume, nextRefresh - performance.now()));
   try {
     answer = await api.findings(wantsHistory || null);
     if (answer.history) past = { ...answer.history, at: answer.at };
@@ -28,6 +30,7 @@ export async function refresh() {
     error = caught;
   }
   nextRefresh = performance.now() + REFRESH_MS;
+  isRefreshing = false;
   return true;
 }
 
@@ -42,6 +45,7 @@ export function followHistory(isWanted) {
 }
 
 export const history = () => past;
+export const areKnown = () => answer !== null;
 export const all = () => answer?.findings ?? [];
 export const conflictCount = () => all().filter(isConflict).reduce((sum, finding) => sum + finding.count, 0);
 
@@ -51,8 +55,8 @@ const isCritical = (finding) => finding.severity === "critical";
 /** Returns the summary line. It contains no durations, because screen readers read it aloud at each change. */
 export function verdict({ isConnected }) {
   const unknown = (words) => ({ level: "unknown", words });
-  if (!isConnected) return unknown(answer ? `Last known: ${summary()}` : "The findings are not known.");
-  if (error) return unknown(`The findings are not known. ${error.message}${all().length ? ` Last known: ${summary()}` : ""}`);
+  if (!isConnected) return unknown(answer ? `Last known: ${summary()}` : "The findings are unknown.");
+  if (error) return unknown(`The findings are unknown. ${error.message}${all().length ? ` Last known: ${summary()}` : ""}`);
   if (!answer) return unknown("Loading the findings.");
   return { level: all().some(isCritical) ? "bad" : all().length ? "warn" : "good", words: summary() };
 }
@@ -65,19 +69,23 @@ function summary() {
   return `${parts.filter(Boolean).join(" and ")}.`;
 }
 
-/** Returns one article for each kind, whose findings share their effect and remedy. `details(finding)` adds to a finding. */
+/** Returns one article for each kind, with a folded entry for each finding. `details(finding)` adds to an entry. */
 export function articles(cluster, details) {
-  return [...Map.groupBy(all(), (finding) => finding.kind)].map(([kind, findings]) => {
-    const [first] = findings;
-    return h("article", { "data-key": kind, class: `statement ${isCritical(first) ? "bad" : "warn"}` },
-      findings.map((finding) => h("div", { class: "finding", "data-key": identity(finding, findings) },
-        h("h2", {}, h("bdi", {}, finding.message)), facts(cluster, finding),
-        finding.detail ? h("p", { class: "muted" }, h("bdi", {}, finding.detail)) : null, keys(finding), details(finding))),
-      h("dl", { class: "facts", "data-key": "advice" },
-        h("dt", {}, "Effect"), h("dd", {}, first.effect),
-        h("dt", {}, "Remedy"), h("dd", {}, first.remedy,
-          isConflict(first) ? [" ", h("a", { href: "#/conflicts" }, "See and settle the conflicts"), "."] : null)));
-  });
+  return [...Map.groupBy(all(), (finding) => finding.kind)].map(([kind, findings]) =>
+    h("article", { "data-key": kind, class: `statement ${levelOf(findings[0])}` }, findings.map((finding) =>
+      h("details", { class: "finding", "data-key": identity(finding, findings) },
+        h("summary", {}, h("span", { class: `badge ${levelOf(finding)}` }, finding.severity), h("h3", {}, message(finding)), facts(cluster, finding)),
+        h("div", {}, keys(finding), details(finding), advice(finding))))));
+}
+
+export const levelOf = (finding) => (isCritical(finding) ? "bad" : "warn");
+export const message = (finding) => h("bdi", {}, withNodeNames(finding.message));
+
+function advice(finding) {
+  return h("dl", { class: "facts", "data-key": "advice" },
+    h("dt", {}, "Effect"), h("dd", {}, finding.effect),
+    h("dt", {}, "Remedy"), h("dd", {}, finding.remedy, isConflict(finding) ? [" ", h("a", { href: "#/conflicts" }, "Resolve the conflicts"), "."] : null),
+    finding.detail ? [h("dt", {}, "Detail"), h("dd", { class: "muted" }, h("bdi", {}, withNodeNames(finding.detail)))] : null);
 }
 
 /** Names a finding among those of its kind. The message is no part of that, because it changes while a list is open. */
@@ -88,7 +96,7 @@ function identity(finding, findings) {
 }
 
 function facts(cluster, finding) {
-  return h("p", { class: "muted" }, h("span", { class: "severity" }, finding.severity), " · ", h("code", {}, finding.kind),
+  return h("span", { class: "muted" }, h("code", {}, finding.kind),
     finding.count === null || isConflict(finding) ? null : ` · ${finding.count === 1 ? "once" : count(finding.count, "time")}`,
     finding.since ? [" · since ", when(finding.since), ` (${duration(since(cluster, finding.since))})`] : null);
 }

@@ -41,7 +41,7 @@ function place(number, height) {
 }
 
 function summary(lines) {
-  const words = { up: "up", cut: "cut", "one-way": "cut one way", unknown: "not known" };
+  const words = { up: "up", cut: "unreachable", "one-way": "unreachable one way", unknown: "unknown" };
   const bad = lines.filter((pair) => pair.state !== "up");
   if (!bad.length) return "The nodes and their links. All links are up.";
   return `The nodes and their links. ${bad.map((pair) => `${pair.a.name} and ${pair.b.name}: ${words[pair.state]}`).join("; ")}. The table says the same.`;
@@ -100,12 +100,12 @@ function label(link, at, radius) {
   const [x, y] = [beside.x + (14 * out.x) / size, beside.y + (22 * out.y) / size];
   const anchor = out.x / size < -0.4 ? "end" : out.x / size > 0.4 ? "start" : "middle";
   return s("g", { "data-key": `label ${link.key}`, class: `waits ${link.state}` },
-    s("text", { x, y: y - 6, "text-anchor": anchor }, `${plain(link.reported.ops_to_ship)} ${link.reported.ops_to_ship === 1 ? "waits" : "wait"}`),
+    s("text", { x, y: y - 6, "text-anchor": anchor }, `${plain(link.reported.ops_to_ship)} waiting`),
     s("text", { x, y: y + 8, "text-anchor": anchor }, bytes(link.reported.bytes_to_ship)));
 }
 
 function circle(node, { x, y, out }, radius, number) {
-  const words = node.self ? "this node" : node.facts === null ? "nothing known" : node.fresh ? "" : `${number > MAX_LABELLED_NODES ? "" : "as of "}${duration(node.age_ms)} ago`;
+  const words = node.self ? "this node" : node.facts === null ? "no report" : node.fresh ? "" : `${number > MAX_LABELLED_NODES ? "" : "last report "}${duration(node.age_ms)} ago`;
   const name = node.node === null ? "?" : number > 6 ? String(node.node) : node.name;
   const state = `${node.self ? "self" : ""} ${node.fresh ? "" : "stale"} ${node.facts?.read_only ? "failed" : ""}`;
   const anchor = out.x < -0.6 && number > 3 ? "end" : out.x > 0.6 && number > 3 ? "start" : "middle";

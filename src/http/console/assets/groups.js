@@ -1,7 +1,7 @@
 // Shows the consumer groups of a stream.
 
 import * as api from "./api.js";
-import { h, problem, table } from "./dom.js";
+import { h, loading, problem, table } from "./dom.js";
 import { elementName } from "./values.js";
 import { count, plain } from "./words.js";
 
@@ -31,11 +31,12 @@ export class Groups {
   }
 
   #table() {
-    if (!this.#answer?.groups.length) return h("p", { class: "muted" }, this.#answer ? "The stream has none." : "Loading.");
+    if (!this.#answer) return loading();
+    if (!this.#answer.groups.length) return h("p", { class: "muted" }, "The stream has none.");
     const { groups, more } = this.#answer;
     const rows = groups.map(({ name, name_base64, consumers, pending, lag, last_id }) => ({
       key: JSON.stringify([name, name_base64]),
-      cells: [elementName(name, name_base64), plain(consumers), plain(pending), lag === null ? "not known" : plain(lag), h("code", {}, last_id)],
+      cells: [elementName(name, name_base64), plain(consumers), plain(pending), lag === null ? "unknown" : plain(lag), h("code", {}, last_id)],
     }));
     return [
       table(["Group", "Consumers", "Pending", "Lag", "Last id"], rows),

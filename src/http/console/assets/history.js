@@ -1,10 +1,10 @@
-// The time line of the view "Cluster": the findings that have ended, and the changes of the primary.
+// The timeline of the view "Cluster": the ongoing and the past findings, and the changes of the primary.
 
-import { h, render, s } from "./dom.js";
+import { h, panel, panelTitle, render, s } from "./dom.js";
 import * as findings from "./findings.js";
-import { duration, list, nodeName, when } from "./words.js";
+import { duration, list, nodeName, span, when } from "./words.js";
 
-/** The time line starts with this many events. */
+/** The timeline starts with this many events. */
 const NEWEST = 10;
 /** The least width of a bar, in percent of the axis, so that a short event of a long night stays visible. */
 const MIN_WIDTH = 1;
@@ -12,7 +12,7 @@ const MIN_WIDTH = 1;
 export class History {
   #cluster = null;
   #all = false;
-  element = h("section", { id: "history", "aria-labelledby": "history-title" });
+  element = panel("history");
 
   /** Shows what this node of a cluster has seen, or nothing while no cluster is known. */
   update(cluster) {
@@ -22,12 +22,12 @@ export class History {
       render(this.element);
       return;
     }
-    const events = [...past.findings.map((ended) => endedEvent(cluster, ended)), ...past.primaries.map(primaryEvent)];
-    events.sort((a, b) => b.began.localeCompare(a.began));
-    render(this.element, h("h2", { id: "history-title" }, "What has happened"),
-      h("p", { class: "muted" }, events.length ? "What this node has seen since its start at " : "No finding has ended since this node's start at ",
-        when(cluster.self.facts.started), events.length ? ", the newest first." : "."),
-      events.length ? timeLine(this.#all ? events : events.slice(0, NEWEST), past.at) : null,
+    const ended = [...past.findings.map((entry, index) => findingEvent(cluster, entry, index)), ...past.primaries.map(primaryEvent)];
+    const ongoing = past.ongoing.map((entry, index) => findingEvent(cluster, { ...entry, ended: past.at, isOngoing: true }, index));
+    const events = [ongoing, ended].flatMap((group) => group.sort((a, b) => b.began.localeCompare(a.began)));
+    const note = [events.length ? "Events" : "No events", ` since ${cluster.self.name} started at `, when(cluster.self.facts.started)];
+    render(this.element, panelTitle("history", "Timeline", note),
+      events.length ? timeline(this.#all ? events : events.slice(0, NEWEST), past.at) : null,
       events.length > NEWEST ? h("p", {}, this.#toggle(events.length)) : null);
   }
 
@@ -40,23 +40,29 @@ export class History {
   }
 }
 
-function endedEvent(cluster, { finding, began, ended }) {
-  const event = { key: `${began} ${finding.kind} ${finding.message}`, began, ended, level: finding.severity === "critical" ? "bad" : "warn" };
-  const lasted = duration(Date.parse(ended) - Date.parse(began));
-  const said = h("p", { class: "muted" }, "The finding was: ", h("bdi", {}, finding.message));
-  if (finding.kind !== "unreachable") return { ...event, words: [h("p", {}, h("code", {}, finding.kind), ` lasted ${lasted}.`), said] };
-  const conflicts = h("a", { href: "#/conflicts" }, "See the conflicts");
-  return { ...event, words: [h("p", {}, h("strong", {}, `${whoWasAway(cluster, finding.nodes, began)} for ${lasted}.`), " ", conflicts), said] };
+function findingEvent(cluster, { finding, began, ended, isOngoing = false }, index) {
+  const lastedMs = Math.max(1, Date.parse(ended) - Date.parse(began));
+  const lasted = lastedMs < 1_000 ? span(lastedMs) : duration(lastedMs);
+  const isPartition = finding.kind === "unreachable";
+  const headline = isPartition ? h("strong", {}, `${whoWasUnreachable(cluster, finding.nodes, isOngoing)} for ${lasted}.`)
+    : [h("code", {}, finding.kind), ` ${isOngoing ? "has lasted" : "lasted"} ${lasted}.`];
+  const suffix = isOngoing ? h("span", { class: `badge ${findings.levelOf(finding)}` }, "ongoing")
+    : isPartition && findings.conflictCount() ? h("a", { href: "#/conflicts" }, "See the conflicts") : null;
+  return {
+    key: `${began} ${finding.kind} ${isOngoing} ${index}`,
+    began,
+    ended,
+    level: `${findings.levelOf(finding)} ${isOngoing ? "ongoing" : "ended"}`,
+    words: [h("p", {}, headline, " ", suffix), h("p", { class: "muted" }, findings.message(finding))],
+  };
 }
 
-/** `ids` are the nodes that could not be reached. One that has started since then may have been down. */
-function whoWasAway(cluster, ids, began) {
-  const away = cluster.nodes.filter((node) => ids.includes(node.node));
+/** If all of several peers are unreachable, this node is the one that is partitioned. */
+function whoWasUnreachable(cluster, ids, isOngoing) {
+  const verb = (subjects) => (isOngoing ? (subjects > 1 ? "have been" : "has been") : subjects > 1 ? "were" : "was");
   const names = ids.length ? list(ids.map((id) => nodeName(id))) : "A peer";
-  const were = ids.length > 1 ? "were" : "was";
-  if (!away.length || away.some((node) => !node.facts || node.facts.started > began)) return `${names} ${were} down or cut off`;
-  const isOwnCut = cluster.nodes.every((node) => node.self !== away.includes(node));
-  return isOwnCut ? `${cluster.self.name} was cut off from ${names}` : `${names} ${were} cut off`;
+  const isPartitioned = ids.length > 1 && cluster.nodes.every((node) => node.self !== ids.includes(node.node));
+  return isPartitioned ? `${cluster.self.name} ${verb(1)} partitioned from ${names}` : `${names} ${verb(ids.length)} unreachable`;
 }
 
 function primaryEvent({ at, node }, index) {
@@ -64,13 +70,13 @@ function primaryEvent({ at, node }, index) {
   return { key: `${at} ${index}`, began: at, ended: at, level: "primary", words: h("p", {}, words) };
 }
 
-/** Draws the events, the newest first, on one axis that ends at `now`. */
-function timeLine(events, now) {
-  const start = events.at(-1).began;
+/** Draws the events on one axis that ends at `now`. */
+function timeline(events, now) {
+  const start = events.map((event) => event.began).sort()[0];
   const spanMs = Math.max(1, Date.parse(now) - Date.parse(start));
   const percent = (iso) => ((100 - MIN_WIDTH) * (Date.parse(iso) - Date.parse(start))) / spanMs;
   const bar = ({ began, ended }) => s("svg", { "aria-hidden": "true" },
-    s("rect", { x: `${percent(began)}%`, width: `${percent(ended) - percent(began) + MIN_WIDTH}%`, height: "100%" }));
+    s("rect", { x: `${percent(began)}%`, width: `${percent(ended) - percent(began) + MIN_WIDTH}%`, height: "100%", rx: 3 }));
   return [
     h("div", { class: "past-axis muted", "aria-hidden": "true" }, h("p", {}, when(start), h("span", {}, "now"))),
     h("ol", { class: "past" }, events.map((event) =>

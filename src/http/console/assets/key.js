@@ -3,12 +3,12 @@
 import * as api from "./api.js";
 import { downloadButton } from "./bytes.js";
 import { describe, needsMajority, unorderedWriteNotice } from "./databases.js";
-import { h, keyLink, keyName, problem, render, writeLink } from "./dom.js";
+import { h, keyLink, keyName, loading, problem, render, writeLink } from "./dom.js";
 import { Elements } from "./elements.js";
 import { Groups } from "./groups.js";
 import { databaseOf } from "./names.js";
 import { collectionType, confirmation, confirmations, content, countdown, estimated, isEditable, lastExpiry, metadata, ttlUntil, version, withExpiries } from "./values.js";
-import { count } from "./words.js";
+import { bytes, count } from "./words.js";
 
 /** The units of a time to live, in seconds. */
 const UNITS = { seconds: 1, minutes: 60, hours: 3_600, days: 86_400 };
@@ -26,6 +26,8 @@ export class KeyPane {
   /** The pages of the key's collections, by type. */
   #elements = new Map();
   #groups = null;
+  /** The size of the value that is loading, or null while it is unknown. */
+  #loadingBytes = null;
   #error = null;
   /** The errors of the last write and of the last change of the expiry. A successful read does not clear them. */
   #writeError = null;
@@ -50,6 +52,7 @@ export class KeyPane {
       this.#key = key;
       this.#field.value = "";
       this.#held = null;
+      this.#loadingBytes = null;
       this.#kind = null;
       this.#elements.clear();
       this.#groups = null;
@@ -63,7 +66,7 @@ export class KeyPane {
     this.#draw();
   }
 
-  /** Takes the last report of the cluster, which has the majority setting. */
+  /** Takes the last report of the cluster, which says whether writes require a quorum. */
   setCluster(cluster) {
     const isNew = cluster && cluster.self.facts.ordered.majority !== Boolean(this.#cluster?.self.facts.ordered.majority);
     this.#cluster = cluster ?? this.#cluster;
@@ -84,8 +87,7 @@ export class KeyPane {
     }
     const readCount = ++this.#readCount;
     try {
-      // The key may be too long for a URL. It can be read and written all the same.
-      const [held, listed] = await Promise.all([api.read(key), api.listed(key).catch(() => null)]);
+      const [held, listed] = await Promise.all([api.read(key), this.#readRow(key)]);
       if (key !== this.#key || readCount < this.#shownRead) return;
       this.#shownRead = readCount;
       if (listed) {
@@ -109,6 +111,16 @@ export class KeyPane {
       this.#error = error;
     }
     this.#draw();
+  }
+
+  /** Reads the key's row, which arrives before a large value and has its size. Returns null if the key is too long for a URL. */
+  async #readRow(key) {
+    const listed = await api.listed(key).catch(() => null);
+    if (key === this.#key && this.#held === null) {
+      this.#loadingBytes = listed?.row?.bytes ?? null;
+      this.#draw();
+    }
+    return listed;
   }
 
   #loadElements() {
@@ -142,7 +154,7 @@ export class KeyPane {
     };
     render(this.element, h("h2", { "data-key": `title ${key}`, tabindex: -1 }, keyName(key)),
       ["cache", "sessions"].includes(this.#kind) ? h("p", { class: "muted", "data-key": "kind" }, describe(databaseOf(key), this.#kind)) : null,
-      this.#error ? problem(this.#error) : null,
+      this.#error ? problem(this.#error) : held ? null : loading(`Loading the value${this.#loadingBytes ? ` (${bytes(this.#loadingBytes)})` : ""}…`),
       held ? h("div", { "data-key": "values" }, this.#values(held), this.#groups?.view()) : null,
       held && needsMajority(this.#cluster, databaseOf(key)) ? unorderedWriteNotice(databaseOf(key)) : null,
       held?.siblings.length ? this.#expiryForm() : null,
@@ -236,6 +248,7 @@ export class KeyPane {
     this.#held = null;
     this.#changed = false;
     this.#read();
+    this.#draw();
   }
 
   async #write(value, expiry) {

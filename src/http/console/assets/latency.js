@@ -1,7 +1,7 @@
 // Plots how long this node's writes took to reach each peer in the last 15 minutes. All plots share one scale.
 
 import * as api from "./api.js";
-import { h, render, s } from "./dom.js";
+import { h, panel, panelTitle, render, s } from "./dom.js";
 import { count, nodeName, span, when } from "./words.js";
 
 const WINDOW_MS = 15 * 60_000;
@@ -18,7 +18,7 @@ export class Latency {
   #error = null;
   /** The point that the pointer is at, by peer. */
   #at = new Map();
-  element = h("section", { "aria-labelledby": "latency-title" });
+  element = panel("latency");
 
   show() {
     this.#shown = true;
@@ -51,18 +51,18 @@ export class Latency {
   }
 
   #draw() {
-    if (!this.#cluster) {
+    if (!this.#cluster?.links.length) {
       render(this.element);
       return;
     }
     const peers = [...(this.#answer?.peers ?? [])].sort((a, b) => (a.node ?? Infinity) - (b.node ?? Infinity));
     const scale = scaleOf(peers);
-    render(this.element, h("h2", { id: "latency-title" }, "How long writes take to arrive"),
-      h("p", { class: "muted" }, "The time from a write on this node to its acknowledgement by the other node, over the last 15 minutes. ",
-        this.#cluster.self.facts.ordered.group?.voters.length ? "Writes that a majority has ordered don't count. " : "",
-        h("span", { class: "key p50" }, "median"), " ", h("span", { class: "key p99" }, "p99")),
+    const note = ["From a write on this node to the peer's acknowledgement",
+      this.#cluster.self.facts.ordered.group?.voters.length ? ", without ordered writes" : ""];
+    render(this.element, panelTitle("latency", "Replication latency", note),
       this.#error ? h("p", { class: "problem" }, this.#error.message) : null,
-      h("div", { class: "plots" }, peers.map((peer) => this.#plot(peer, scale))));
+      h("div", { class: "plots" }, peers.map((peer) => this.#plot(peer, scale))),
+      h("p", { class: "legend muted" }, h("span", { class: "key p50" }, "median"), h("span", { class: "key p99" }, "p99")));
   }
 
   #plot(peer, scale) {
@@ -89,17 +89,17 @@ export class Latency {
         this.#cut(peer, x), scale.ticks.map((ms) => grid(scale, ms)), times(),
         curve(points, x, scale, "p99"), curve(points, x, scale, "p50"),
         point && this.#at.has(key) ? s("path", { class: "pointer", d: `M${x(point.at)} ${TOP}V${HEIGHT - BOTTOM}` }) : null,
-        points.length ? null : s("text", { x: (LEFT + WIDTH) / 2, y: HEIGHT / 2, class: "none" }, "no writes arrived there")));
+        points.length ? null : s("text", { x: (LEFT + WIDTH) / 2, y: HEIGHT / 2, class: "none" }, "no writes")));
   }
 
-  /** Returns a band that shows the time since the link was cut. */
+  /** Returns a band that shows the time since the peer became unreachable. */
   #cut(peer, x) {
     const link = this.#cluster.self.facts.links.find(({ to }) => to === peer.node);
     if (!link?.away_since) return null;
     const from = Math.max(LEFT, x(link.away_since));
     const width = WIDTH - RIGHT - from;
     return s("g", { class: "band" }, s("rect", { x: from, y: TOP, width, height: HEIGHT - TOP - BOTTOM }),
-      width > 30 ? s("text", { x: from + width / 2, y: TOP + 12 }, "cut") : null);
+      width > 70 ? s("text", { x: from + width / 2, y: TOP + 12 }, "unreachable") : null);
   }
 }
 

@@ -14,7 +14,7 @@ import { Overview } from "./overview.js";
 import { Receipt } from "./receipt.js";
 import * as token from "./token.js";
 import { updateCountdowns } from "./values.js";
-import { plain, when } from "./words.js";
+import { nodeName, plain, when } from "./words.js";
 
 const byId = (id) => document.getElementById(id);
 
@@ -54,15 +54,14 @@ function onStatus(report) {
   forbidden = null;
   if (lost) {
     lost = null;
-    announce(`${nameOf(report)} answers again.`);
+    announce(`${nodeName(report.node)} responds again.`);
   }
   cluster = model(report);
+  views.overview.record(cluster);
   draw();
   findings.refresh().then((isNew) => isNew && draw());
   clock.refresh().then((isNew) => isNew && updateCountdowns());
 }
-
-const nameOf = (report) => `node${report.node}`;
 
 function draw() {
   drawLiveness();
@@ -86,9 +85,9 @@ function drawVerdict() {
   const line = byId("verdict");
   line.hidden = !words;
   line.dataset.level = level;
-  // The view "Cluster" has all findings right below this line.
-  const worst = cluster && current !== views.overview ? findings.all()[0] : null;
-  render(line, words, worst ? [" ", h("a", { href: "#/" }, h("bdi", {}, worst.message))] : null);
+  const worst = cluster ? findings.all()[0] : null;
+  const reveal = () => byId("findings")?.scrollIntoView();
+  render(line, words, worst ? [" ", h("a", { href: "#/", onclick: reveal }, findings.message(worst))] : null);
 }
 
 function verdictNow() {
@@ -118,10 +117,10 @@ async function down(refused) {
     else if (!lost) {
       lost = lastStatusAt ?? new Date();
       const name = cluster?.self.name ?? "this node";
-      render(byId("lost"), h("strong", {}, `This page has lost ${name}.`),
-        ` It has not answered since `, when(lost.toISOString()), ". ",
+      render(byId("lost"), h("strong", {}, `This page has lost its connection to ${name}.`),
+        ` The node has not responded since `, when(lost.toISOString()), ". ",
         cluster ? "The page shows the last known state. " : "",
-        "You can use the page of another node. Trying again each second.");
+        "You can use the console of another node. Retrying every second.");
     }
     draw();
   }

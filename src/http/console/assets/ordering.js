@@ -21,7 +21,7 @@ function settingsSentence({ databases, majority }) {
   const numbers = list(databases.map(String), DATABASES.length);
   const subject = databases.length === DATABASES.length ? "All databases are"
     : databases.length === 1 ? `Database ${numbers} is` : `Databases ${numbers} are`;
-  return `${subject} ordered (writes need ${majority ? "a" : "no"} majority).`;
+  return `${subject} ordered (writes ${majority ? "require a" : "don't require a"} quorum).`;
 }
 
 const namesOf = (ids) => list(ids.map((id) => nodeName(id)), 12);
@@ -31,7 +31,7 @@ function primarySentence({ primary, ordered: { group } }) {
   if (group.standing === "alone") return "This node runs all Redis writes.";
   const id = group.primary ?? primary;
   if (id === null) return "There is no primary at the moment.";
-  return group.standing === "apart" ? `This side writes apart, at ${nodeName(id)}, and its writes merge later.` : `The primary is ${nodeName(id)}.`;
+  return group.standing === "apart" ? `This side writes without a quorum, at ${nodeName(id)}, and its writes merge later.` : `The primary is ${nodeName(id)}.`;
 }
 
 /** Returns the group as its primary reports it, or else as the member that is nearest to that. */

@@ -1,8 +1,8 @@
 // The view "Follow a write": shows when a write was accepted, when it reached each node, and why a node lacks it.
 
 import * as api from "./api.js";
-import { h, keyLink, ORDERED, problem, render, writeLink } from "./dom.js";
-import { count, duration, nodeName, span, when } from "./words.js";
+import { h, keyLink, loading, ORDERED, problem, render, writeLink } from "./dom.js";
+import { count, duration, nodeName, span, when, withNodeNames } from "./words.js";
 
 /** The minimum time between two requests for the receipt, while a node lacks the write. */
 const POLL_MS = 900;
@@ -82,7 +82,7 @@ export class Receipt {
       return;
     }
     if (!answer) {
-      render(this.#body, this.#error ? problem(this.#error) : h("p", { class: "muted" }, "Loading."));
+      render(this.#body, this.#error ? problem(this.#error) : loading());
       return;
     }
     render(this.#body, this.#error ? problem(this.#error) : null, this.#summary(answer), timeline(answer, this.#cluster?.at ?? Date.now()),
@@ -100,7 +100,7 @@ export class Receipt {
         h("dt", {}, isOrdered ? "ordered by" : "written on"),
         h("dd", {}, h("b", {}, isOrdered ? "the primary" : nodeName(answer.node)), " at ", when(answer.written_at, { millis: true })),
         h("dt", {}, answer.keys.length === 1 && !answer.keys_left_out ? "key" : "keys"),
-        h("dd", {}, answer.keys.length ? answer.keys.map((key, index) => [index ? ", " : "", keyLink(key)]) : answer.written_at ? "none" : "not known here any more",
+        h("dd", {}, answer.keys.length ? answer.keys.map((key, index) => [index ? ", " : "", keyLink(key)]) : answer.written_at ? "none" : "no longer known here",
           answer.keys_left_out ? ` and ${count(answer.keys_left_out, "more key")}` : ""),
         answer.messages ? [h("dt", {}, "publishes"), h("dd", {}, count(answer.messages, "message"))] : null,
         h("dt", {}, "trace"), h("dd", {}, this.#trace(answer.trace_id)),
@@ -126,7 +126,7 @@ function timeline(answer, now) {
   const end = missing ? ["now, ", duration(longest), " later"] : [span(longest), " later"];
   return [
     h("div", { class: "axis muted", "aria-hidden": "true" }, h("p", {}, h("span", {}, "written"), h("span", {}, end))),
-    h("ol", { class: "timeline", "aria-label": "Its way to each node" }, answer.nodes.map((node, index) => row(node, index, arrivals[index], longest, answer, now))),
+    h("ol", { class: "timeline", "aria-label": "Its replication to each node" }, answer.nodes.map((node, index) => row(node, index, arrivals[index], longest, answer, now))),
   ];
 }
 
@@ -137,7 +137,7 @@ function row(node, index, took, longest, answer, now) {
   return h("li", { "data-key": node.node ?? node.address ?? index, class: state },
     h("b", {}, name),
     h("progress", { class: state, max: 1000, value: Math.round(1000 * share), "aria-hidden": "true" }),
-    h("p", {}, node.has === true ? arrived(node, took, answer) : lacks(node, name, now)));
+    h("div", {}, node.has === true ? arrived(node, took, answer) : lacks(node, name, now)));
 }
 
 function arrived(node, took, answer) {
@@ -149,19 +149,19 @@ function arrived(node, took, answer) {
 
 function lacks(node, name, now) {
   const by = node.blocked_by;
-  const state = node.has === false ? h("span", { class: "state cut" }, "lacks it") : h("span", { class: "state unknown" }, "not known");
+  const state = node.has === false ? h("span", { class: "state cut" }, "lacks it") : h("span", { class: "state unknown" }, "unknown");
   const age = node.as_of ? now - Date.parse(node.as_of) : 0;
   const asOf = age > FRESH_MS ? [" (as of ", duration(age), " ago)"] : "";
   if (!by) return [state, asOf, "."];
   const since = by.since ? [" since ", when(by.since), ` (${duration(now - Date.parse(by.since))})`] : "";
   const before = by.ops_before ? ` ${count(by.ops_before, "write")} ${by.ops_before === 1 ? "goes" : "go"} before it.` : "";
   const reason = {
-    away: [`: ${name} can't be reached`, since, ". The write will be sent when the node is back.", before],
+    away: [`: ${name} is unreachable`, since, ". The write will be sent when the node is back.", before],
     behind: [": it is on its way.", before],
     waits: [": it arrived there, and waits for its dependencies: ", by.waits_for.map((dot, index) => [index ? ", " : "", writeLink(dot)]), "."],
     unknown: [": ", name, " has not reported", since, "."],
   }[by.kind] ?? "";
   // For the other kinds, `reason` already contains the detail.
   const detail = ["away", "unknown"].includes(by.kind) ? by.detail : "";
-  return [state, asOf, reason, detail ? [h("br"), h("small", { class: "muted" }, detail)] : null];
+  return [state, asOf, reason, detail ? h("details", { class: "muted" }, h("summary", {}, "Detail"), withNodeNames(detail)) : null];
 }

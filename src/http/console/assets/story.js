@@ -15,7 +15,7 @@ export function stories(cluster, finding) {
 function unreachable(cluster, node) {
   const link = cluster.link(cluster.self, node);
   if (link?.state !== "cut") return cutElsewhere(cluster, node);
-  const backlog = link.reported.ops_to_ship ? waiting(link) : `Nothing waits for ${node.name} so far.`;
+  const backlog = link.reported.ops_to_ship ? waiting(link) : `No write waits for ${node.name}.`;
   return { node, words: [backlog, " ", otherRoutes(cluster, link)], hasBacklog: true };
 }
 
@@ -32,9 +32,9 @@ function otherRoutes(cluster, cut) {
   const relays = cluster.links.filter((link) => link.to === cut.to && link.state === "up").map((link) => link.from.name);
   const words = [];
   // The other nodes need some time to notice a cut link.
-  if (relays.length && since(cluster, cut.since) > FRESH_MS) words.push(`${list(relays)} can reach it: writes get there that way.`);
+  if (relays.length && since(cluster, cut.since) > FRESH_MS) words.push(`${list(relays)} can reach it and relay the writes.`);
   if (cluster.link(cut.to, cluster.self).state === "up") {
-    words.push(`The way back works: messages from ${cut.to.name} arrive here. So the link is cut in one direction only.`);
+    words.push(`Messages from ${cut.to.name} arrive here, so the link fails in one direction only.`);
   }
   return words.join(" ");
 }
@@ -44,7 +44,7 @@ function cutElsewhere(cluster, node) {
   const links = cluster.links.filter((link) => link.to === node && link.state === "cut");
   if (!links.length) return null;
   const words = links.filter((link) => link.reported.ops_to_ship).map((link) => [`At ${link.from.name}, `, waiting(link), " "]);
-  if (links.every((link) => cluster.link(node, link.from).state === "up")) words.push("The other direction works: cut one way only.");
+  if (links.every((link) => cluster.link(node, link.from).state === "up")) words.push("The link fails in one direction only.");
   return { node, words };
 }
 

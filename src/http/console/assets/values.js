@@ -114,10 +114,10 @@ export function withExpiries(shown, current) {
 
 /** For each flag of a value that merges by itself: its name, and what a write over it does. */
 const MERGING = [
-  { flag: "counter", name: "counter", consequence: "Even its sum becomes plain text, and adds are refused until the key is deleted." },
+  { flag: "counter", name: "counter", consequence: "Even its sum becomes plain text, and adds are rejected until the key is deleted." },
   { flag: "hyperloglog", name: "HyperLogLog", consequence: "The elements that it has counted are lost." },
   ...Object.values(COLLECTIONS).map(({ flag, name }) =>
-    ({ flag, name, consequence: `The key becomes a plain value, and ${name} commands are refused until the key is deleted.` })),
+    ({ flag, name, consequence: `The key becomes a plain value, and ${name} commands are rejected until the key is deleted.` })),
 ];
 
 /** Returns a box to tick for each value that merges by itself and that a write would destroy. The form can't be sent without them. */

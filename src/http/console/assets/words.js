@@ -1,6 +1,6 @@
 // Formats numbers, times and names. A number and its unit stay on one line.
 
-import { h, ORDERED } from "./dom.js";
+import { h, NOTHING, ORDERED } from "./dom.js";
 
 const number = new Intl.NumberFormat("en");
 
@@ -11,6 +11,12 @@ export function count(amount, one, many = `${one}s`) {
 
 export function plain(amount) {
   return number.format(amount);
+}
+
+/** Formats requests per second, or null if they are unknown. */
+export function rate(perSecond) {
+  if (perSecond === null) return NOTHING;
+  return plain(Number(perSecond.toFixed(perSecond < 10 ? 1 : 0)));
 }
 
 /** "812 B", "12 KiB", "4.1 MiB", "1 GiB". */
@@ -28,7 +34,7 @@ export function duration(ms) {
   const seconds = Math.max(0, Math.round(ms / 1000));
   if (seconds < 60) return `${seconds}\u00a0s`;
   const minutes = Math.floor(seconds / 60);
-  if (minutes < 60) return `${minutes}\u00a0min`;
+  if (minutes < 60) return seconds % 60 ? `${minutes}\u00a0min ${seconds % 60}\u00a0s` : `${minutes}\u00a0min`;
   const hours = Math.floor(minutes / 60);
   if (hours < 48) return minutes % 60 ? `${hours}\u00a0h ${minutes % 60}\u00a0min` : `${hours}\u00a0h`;
   return `${Math.floor(hours / 24)} days`;
@@ -73,6 +79,14 @@ export function list(words, most = 4) {
 /** Returns a node's name: its id, or its address while the id is unknown. */
 export function nodeName(id, address) {
   return id === null || id === undefined ? (address ?? "an unknown node").replace(/^https?:\/\//, "") : `node${id}`;
+}
+
+/** "node 1" or "the nodes 0, 1 and 2", as a node writes them in a sentence. */
+const NODES_IN_SENTENCE = /(?<=^|[\s(])(?:node \d+|(?:the )?nodes \d+(?:, \d+)* and \d+)\b/gi;
+
+/** Rewrites the nodes in a sentence from the API with their names on this page. Don't use it on keys or values. */
+export function withNodeNames(sentence) {
+  return sentence.replace(NODES_IN_SENTENCE, (found) => list(found.match(/\d+/g).map((id) => nodeName(id)), Infinity));
 }
 
 /** Returns who made a write: "on node0", or "by the primary" for an ordered one. */

@@ -30,13 +30,16 @@ async fn a_cut_link_shows_without_a_reload() {
     browser.until("tr[data-key='0>2'] .state.cut", "").await;
 
     // Only the port of node2 is blocked: messages from node2 still arrive.
-    browser.until(".statement.bad", "Node 2 can't be reached from ").await;
-    browser.until(".statement.bad", "the link is cut in one direction only").await;
+    browser.until("[data-key=unreachable] h3", "node2").await;
+    browser.until_unfolded(".statement.bad", "the link fails in one direction only").await;
     browser.until("tr[data-key='0>2']", "one way only").await;
     browser.until("tr[data-key='2>0'] .state", "up").await;
     cluster.api(0).set("waiting", "for node2").await;
-    browser.until(".statement.bad", "1 write (").await;
+    browser.until_unfolded(".statement.bad", "1 write (").await;
     browser.until("tr[data-key='0>2']", "1 write").await;
+    browser.until(".tile.bad", "2 of 3").await;
+    browser.until(".tile.warn", " for node2").await;
+    browser.until("#nodes tr[data-key='2']", "unreachable").await;
     browser.pictures("one-way").await;
 
     heal();
@@ -54,22 +57,22 @@ async fn page_reports_lost_node_and_reconnects() {
     browser.until("#verdict", "All is well").await;
     // The stopped node accepts connections and does not answer.
     cluster.nodes[0].signal(Signal::STOP);
-    browser.until("#lost", "This page has lost node0.").await;
+    browser.until("#lost", "This page has lost its connection to node0.").await;
     cluster.nodes[0].signal(Signal::CONT);
-    browser.until("#announcement", "node0 answers again.").await;
+    browser.until("#announcement", "node0 responds again.").await;
     browser.click("#announcement button", "OK").await;
     browser.until("#verdict", "All is well").await;
 
     cluster.nodes.remove(0).kill();
-    let told = browser.until("#lost", "This page has lost node0.").await;
-    assert!(told.contains("It has not answered since ") && told.contains("Trying again"), "{told}");
+    let told = browser.until("#lost", "This page has lost its connection to node0.").await;
+    assert!(told.contains("has not responded since ") && told.contains("Retrying"), "{told}");
     browser.until("#liveness", "no connection").await;
     browser.until("#verdict", "Last known: All is well.").await;
     browser.picture("lost").await;
 
     cluster.put_back(0).await;
     browser.until("#liveness", "live").await;
-    browser.until("#announcement", "node0 answers again.").await;
+    browser.until("#announcement", "node0 responds again.").await;
     browser.until("#verdict", "All is well").await;
     assert_eq!(browser.texts("#lost").await, [""], "it is not shown");
 }
@@ -84,25 +87,25 @@ async fn page_shows_the_voters_writes_without_quorum_and_different_settings() {
     browser
         .until(
             "#ordered",
-            &format!("Databases 0 and 2 are ordered (writes need no majority). The primary is node{primary}."),
+            &format!("Databases 0 and 2 are ordered (writes don't require a quorum). The primary is node{primary}."),
         )
         .await;
     browser.until("#ordered", ": node0, node1 and node2.").await;
-    browser.until("[aria-labelledby=nodes-title] th", "is the primary").await;
+    browser.until("[aria-labelledby=nodes-title] th", "primary").await;
     browser.until("#verdict", "All is well.").await;
 
     split(&cluster).await;
     for node in [0, 2] {
         assert_eq!(Client::connect(ports[node]).call("INCR id"), 1);
     }
-    browser.until("[data-key=unreachable]", "Node 2").await;
+    browser.until("[data-key=unreachable]", "node2").await;
     browser.picture("apart").await;
     cluster.heal();
-    browser.until("[data-key=concurrent-ordered-writes] a.key[href='#/keys?key=id']", "id").await;
+    browser.until_unfolded("[data-key=concurrent-ordered-writes] a.key[href='#/keys?key=id']", "id").await;
 
     cluster.nodes[2].crash();
     cluster.nodes[2] = cluster.launches[2].clone().with(ORDERED.0, "none").start_ready().await;
-    browser.until("[data-key=settings-differ]", "none at node 2").await;
+    browser.until("[data-key=settings-differ]", "node2").await;
     browser.pictures("ordered").await;
 
     Client::connect(ports[0]).call("SET id 5");
@@ -126,7 +129,7 @@ async fn nodes_show_their_release_requests_memory_and_free_disk() {
     browser.until(&cell("Memory"), "iB of ").await;
     browser.until(&cell("Free disk"), "B").await;
 
-    let rate = async || browser.texts(&cell("Requests per second")).await.concat().replace(',', "").parse::<f64>().ok();
+    let rate = async || browser.texts(&cell("Requests/s")).await.concat().replace(',', "").parse::<f64>().ok();
     let is_idle = async || (rate().await? == 0.0).then_some(());
     until(is_idle, async || browser.text().await).await;
     let is_busy = async || {
@@ -134,6 +137,14 @@ async fn nodes_show_their_release_requests_memory_and_free_disk() {
         (rate().await? > 0.0).then_some(())
     };
     until(is_busy, async || browser.text().await).await;
+    // The curve leaves the bottom of the chart.
+    let is_plotted = async || {
+        Client::connect(ports[1]).call("GET a");
+        let height = r#"return document.querySelector('.chart [data-key="1"] .curve').getBBox().height"#;
+        (browser.run(height, &[]).await.as_f64()? > 0.0).then_some(())
+    };
+    until(is_plotted, async || browser.text().await).await;
+    browser.until("[data-key='Requests per second']", "on 3 nodes").await;
     assert!(!browser.text().await.contains("primary"), "no database is ordered");
     browser.pictures("usage").await;
     browser.assert_no_errors().await;
@@ -146,10 +157,10 @@ async fn caches_show_their_size_hits_and_evictions() {
     let (cluster, ports) = cluster(&[caches::CACHE, ("CAUSEWAY_REDIS_CACHE_MAX_BYTES", "64MiB")]).await;
     caches::connect(ports[0]).call("SET a 1; MGET a a a b");
     browser.open(&cluster.nodes[0], "/").await;
-    let shown = browser.until("#caches", "% of 4").await;
-    assert!(shown.contains("75") && shown.contains("Evicted keys"), "{shown}");
+    let shown = browser.until("#nodes [data-label=Cache]", "% of 4").await;
+    assert!(shown.contains("75") && shown.contains("0 keys evicted"), "{shown}");
     assert!(shown.contains("database 1") && shown.contains(" of 64 MiB"), "{shown}");
-    assert_eq!(browser.texts("#caches tbody tr").await.len(), 3);
+    assert_eq!(browser.texts("#nodes [data-label=Cache]").await.len(), 3);
     browser.pictures("caches").await;
     browser.assert_no_errors().await;
 }

@@ -73,8 +73,12 @@ impl Browser {
 
     /// Loads a view of a node's page, such as `/#/keys`. A new fragment alone would not reload the page.
     pub(super) async fn open(&self, node: &Process, path: &str) {
+        self.open_url(&node.api.url(path)).await;
+    }
+
+    pub(super) async fn open_url(&self, url: &str) {
         self.command("url", json!({ "url": "about:blank" })).await;
-        self.command("url", json!({ "url": node.api.url(path) })).await;
+        self.command("url", json!({ "url": url })).await;
     }
 
     /// Runs a script with these `arguments` and returns its result.
@@ -106,6 +110,15 @@ impl Browser {
     pub(super) async fn until(&self, selector: &str, part: &str) -> String {
         let found = async || self.texts(selector).await.into_iter().find(|text| text.contains(part));
         until(found, async || format!("no {selector} shows '{part}'; the page:\n{}", self.text().await)).await
+    }
+
+    /// Like `until`, but opens the details of all findings, including those that appear meanwhile.
+    pub(super) async fn until_unfolded(&self, selector: &str, part: &str) {
+        let found = async || {
+            self.run("for (const finding of document.querySelectorAll('.finding')) finding.open = true", &[]).await;
+            self.texts(selector).await.iter().any(|text| text.contains(part)).then_some(())
+        };
+        until(found, async || format!("no {selector} shows '{part}'; the page:\n{}", self.text().await)).await;
     }
 
     /// Waits until no element that matches contains `part`.

@@ -1,4 +1,4 @@
-//! The page begins with the node's findings. It shows concurrent values as a conflict only if a user must choose between them.
+//! The page shows the node's findings. It shows concurrent values as a conflict only if a user must choose between them.
 
 use causeway_testkit::Cluster;
 use causeway_testkit::redis::caches::CACHE;
@@ -10,14 +10,14 @@ use super::settle::conflict;
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs Chromium"]
-async fn page_begins_with_the_findings() {
+async fn page_lists_the_findings_folded() {
     const QUEUE: &str = "<i>jobs</i>";
     let browser = Browser::start().await;
     let (cluster, ports) = cluster(&[("CAUSEWAY_REDIS_ORDERED", "2"), MAJORITY]).await;
     Client::connect(ports[0]).call(&format!("RPUSH {QUEUE} a b"));
     cluster.until_converged().await;
     browser.open(&cluster.nodes[0], "/").await;
-    browser.until("#ordered", "Database 2 is ordered (writes need a majority). The primary is ").await;
+    browser.until("#ordered", "Database 2 is ordered (writes require a quorum). The primary is ").await;
     browser.until("#verdict[data-level=good]", "All is well. 3 nodes, no findings.").await;
 
     cluster.cut_all();
@@ -31,24 +31,25 @@ async fn page_begins_with_the_findings() {
     cluster.until_converged().await;
     browser.until(".statement.warn[data-key=http-write-to-ordered]", "2 times").await;
     browser.until("#verdict[data-level=bad]", "1 critical finding and 2 warnings.").await;
+    assert!(browser.texts(".finding .facts").await.iter().all(String::is_empty), "the details are folded");
     for kind in ["double-pops", "http-write-to-ordered", "conflicts"] {
         let article = format!(".statement[data-key={kind}]");
         browser.until(&article, kind).await;
         let answer = cluster.api(0).get("/findings").await.json();
         let finding = answer["findings"].as_array().unwrap().iter().find(|finding| finding["kind"] == kind).unwrap();
         for field in ["severity", "effect", "remedy"] {
-            browser.until(&article, finding[field].as_str().unwrap()).await;
+            browser.until_unfolded(&article, finding[field].as_str().unwrap()).await;
         }
     }
-    browser.until(".statement h2", "In database 2 at node 1, ").await;
+    browser.until("[data-key=http-write-to-ordered] h3", "node1").await;
     assert_eq!(browser.texts(".statement a.key").await, [QUEUE, "db2/lock", "cart"]);
     browser.pictures("findings").await;
 
     browser.click(".statement a.key", QUEUE).await;
     browser.until(".held", "a list of 1 element").await;
     browser.pictures("findings-elsewhere").await;
-    browser.click("#verdict a", "In database 0 at ").await;
-    browser.until(".statement.bad", QUEUE).await;
+    browser.click("#verdict a", "database 0").await;
+    browser.until_unfolded(".statement.bad", QUEUE).await;
     browser.assert_no_errors().await;
 }
 
@@ -61,7 +62,7 @@ async fn page_claims_no_health_without_the_findings() {
     let browser = Browser::start().await;
     let node = RedisNode::start(&[]).await;
     let until_unknown = async || {
-        let verdict = browser.until("#verdict[data-level=unknown]", "The findings are not known.").await;
+        let verdict = browser.until("#verdict[data-level=unknown]", "The findings are unknown.").await;
         assert!(!verdict.contains("All is well"), "{verdict}");
     };
     browser.run_in_every_page(MISROUTE).await;
@@ -84,12 +85,13 @@ async fn cuts_of_other_links_and_of_all_own_links_are_described() {
     browser.until("#verdict", "All is well.").await;
     cluster.until_acknowledged().await;
     cluster.links[&(1, 2)].cut();
-    browser.until(".finding", "Node 2 can't be reached from node 1").await;
-    browser.until(".finding", "cut one way only").await;
+    browser.until(".finding h3", "node2").await;
+    browser.until_unfolded(".finding", "fails in one direction only").await;
 
     cluster.isolate(0);
-    browser.until(".finding", "Node 0 reaches no peer, and still takes writes.").await;
-    assert_eq!(browser.texts("[data-key=unreachable] dt").await, ["Effect", "Remedy"]);
+    browser.until(".past .ongoing", "node0 has been partitioned from node1 and node2 for ").await;
+    browser.until_unfolded(".finding[data-key^='1,2 '] dt", "Detail").await;
+    assert_eq!(browser.texts("[data-key=unreachable] dt").await, ["Effect", "Remedy", "Detail"]);
     browser.pictures("cut-off").await;
     browser.assert_no_errors().await;
 }
@@ -131,7 +133,7 @@ async fn caches_and_equal_values_are_no_conflicts() {
     assert_eq!(browser.texts(".option:has(.on-redis) bdi").await, [on_redis.as_str().unwrap()]);
     assert_eq!(browser.until("#conflict-count", "1").await, "1");
     browser.click(".option label", "of0").await;
-    browser.click(".card button", "Settle").await;
+    browser.click(".card button", "Resolve").await;
     browser.until(".view", "No key has a conflict.").await;
     browser.until("#verdict", "All is well.").await;
     assert_eq!(browser.texts("#conflict-count").await, [""]);

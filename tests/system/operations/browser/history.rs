@@ -1,7 +1,7 @@
-//! The time line tells of a partition that has healed.
+//! The timeline shows a partition while it lasts and after it has healed.
 
-use causeway_testkit::redis::cluster;
 use causeway_testkit::redis::ordered::{ORDERED, until_primary_among};
+use causeway_testkit::redis::{RedisNode, cluster};
 
 use super::driver::{Browser, Look};
 
@@ -12,7 +12,7 @@ const BAR: &str = "const event = [...document.querySelectorAll('.past li')].find
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs Chromium"]
-async fn healed_partition_stays_on_the_time_line() {
+async fn healed_partition_stays_on_the_timeline() {
     let browser = Browser::start().await;
     let (cluster, _) = cluster(&[(ORDERED.0, "2"), ("CAUSEWAY_REDIS_ORDERED_MAJORITY", "1")]).await;
     let partitioned = until_primary_among(&cluster, &[0, 1, 2]).await;
@@ -28,11 +28,11 @@ async fn healed_partition_stays_on_the_time_line() {
     for node in [other, partitioned] {
         cluster.api(node).until_lasting_finding("unreachable").await;
     }
-    browser.until(".finding", &format!("Node {partitioned} can't be reached")).await;
-    assert!(browser.texts(".past strong").await.is_empty());
+    browser.until(".past .ongoing", &format!("node{partitioned} has been unreachable for ")).await;
+    assert!(browser.texts(".past .ended strong").await.is_empty());
     cluster.heal();
 
-    let partition = format!("node{partitioned} was cut off for ");
+    let partition = format!("node{partitioned} was unreachable for ");
     browser.until(".past .primary", &format!("node{successor} became the primary.")).await;
     browser.until("#verdict[data-level=warn]", "1 warning.").await;
     for look in [Look::Light, Look::Phone] {
@@ -48,6 +48,26 @@ async fn healed_partition_stays_on_the_time_line() {
     browser.until(".card", "cart").await;
 
     browser.open(&cluster.nodes[partitioned], "/").await;
-    browser.until(".past .bad strong", &format!("node{partitioned} was cut off from node{}", other.min(third))).await;
+    browser
+        .until(".past .bad strong", &format!("node{partitioned} was partitioned from node{}", other.min(third)))
+        .await;
     browser.assert_no_errors().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Chromium"]
+async fn durations_keep_their_seconds_and_nodes_have_one_name() {
+    let (browser, node) = (Browser::start().await, RedisNode::start(&[]).await);
+    browser.open(&node.process, "/").await;
+    let durations =
+        "return import('./console/words.js').then((words) => [59_400, 60_000, 115_000].map(words.duration).join())";
+    assert_eq!(browser.run(durations, &[]).await.as_str().unwrap().replace('\u{a0}', " "), "59 s,1 min,1 min 55 s");
+    for (sentence, shown) in [
+        ("Node 0 is unreachable from nodes 1, 2 and 10.", "node0 is unreachable from node1, node2 and node10."),
+        ("At node 1, 25 writes wait.", "At node1, 25 writes wait."),
+        ("Each of the nodes 0 and 1 reads /data/node 2.", "Each of node0 and node1 reads /data/node 2."),
+    ] {
+        let named = "return import('./console/words.js').then((words) => words.withNodeNames(arguments[0]))";
+        assert_eq!(browser.run(named, &[sentence]).await, shown);
+    }
 }

@@ -134,7 +134,7 @@ async fn database_shows_its_kind_and_ordered_keys_have_a_warning() {
     for (database, kind, name) in [
         ("1", "is a cache", "page"),
         ("3", "is active-active", "cart"),
-        ("4", "is for sessions", "visit"),
+        ("4", "is a session database", "visit"),
         ("2", "is ordered", "lock"),
     ] {
         choose(&browser, "#key-database", database).await;

@@ -34,7 +34,7 @@ async fn concurrent_hyperloglogs_are_no_conflict_to_settle() {
     browser.until("#verdict", "1 key has conflicting values.").await;
 
     browser.click(".option label", "tea").await;
-    browser.click(".card button", "Settle").await;
+    browser.click(".card button", "Resolve").await;
     browser.until(".view", "No key has a conflict.").await;
     browser.until_gone("#verdict", "conflicting").await;
     browser.open(&cluster.nodes[1], "/#/keys?key=visitors").await;
@@ -69,13 +69,13 @@ async fn settling_over_a_merging_value_needs_a_confirmation() {
     let (cluster, ports) = cluster(&[]).await;
     add_concurrently(&cluster, ports, &["mixed"]).await;
     browser.open(&cluster.nodes[0], "/#/conflicts").await;
-    browser.until(".notice", "Settling replaces the HyperLogLog.").await;
+    browser.until(".notice", "Resolving replaces the HyperLogLog.").await;
     let disabled = browser.texts(".option:has(:disabled) label").await;
     assert_eq!(disabled.len(), 2);
     assert!(disabled.iter().all(|label| label.starts_with("a HyperLogLog of about ")), "{disabled:?}");
     browser.click(".option label", "text").await;
     browser.picture("confirmation").await;
-    submit_with_confirmation(&browser, ".card", "Settle").await;
+    submit_with_confirmation(&browser, ".card", "Resolve").await;
     expect_everywhere(&cluster, ports, "GET mixed", json!(["text"])).await;
     browser.assert_no_errors().await;
 }

@@ -13,7 +13,7 @@ const QUESTIONS: &str = "\
 Look at reader-cluster.png, reader-heal.png and reader-conflicts.png: three pictures of one page, made one after the other.
 Answer from them alone.
 
-1. Which node is cut off?
+1. Which node is unreachable?
 2. Since when?
 3. How much waits for it, from the node whose page this is?
 4. Which keys hold conflicting values?
@@ -35,7 +35,7 @@ async fn console_explains_a_partition() {
     cluster.until_acknowledged().await;
     browser.open(&cluster.nodes[0], "/").await;
     browser.until(".statement.warn", "2 keys have conflicting values.").await;
-    browser.until("[aria-labelledby=nodes-title] tr[data-key='1']", "now").await;
+    browser.until("[aria-labelledby=nodes-title] tr[data-key='1'] .state", "up").await;
     cluster.isolate(1);
     for number in 0..128 {
         cluster.api(0).set(&format!("order/{}", 5_000 + number), "paid, to be sent").await;
@@ -43,11 +43,11 @@ async fn console_explains_a_partition() {
     let peer = cluster.api(0).until_peer(1, |peer| peer["away_since"].is_string() && peer["ops_to_ship"] == 128).await;
 
     browser.until("#verdict", "1 critical finding and 1 warning.").await;
-    browser.until(".statement.bad", "128 writes (").await;
-    browser.until(".statement.bad", "Node 1 can't be reached from nodes 0 and 2").await;
+    browser.until_unfolded(".statement.bad", "128 writes (").await;
+    browser.until(".statement.bad", "node0 and node2").await;
     browser.picture("reader-cluster").await;
     browser.pictures("partition").await;
-    browser.click(".heal summary", "What would node1 get").await;
+    browser.click(".heal summary", "Writes waiting for node1").await;
     let heal = browser.until(".heal", "order/5000").await;
     assert!(heal.contains("128 writes, "), "{heal}");
     browser.picture("reader-heal").await;

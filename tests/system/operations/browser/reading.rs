@@ -91,6 +91,25 @@ async fn bytes_are_shown_in_hex_and_downloaded() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs Chromium"]
+async fn large_value_is_shown_as_loading_until_it_arrives() {
+    /// Holds back the reads of values until the test calls `release()`.
+    const HOLD_READS: &str = "{ const held = new Promise((resume) => window.release = resume); const real = fetch; \
+                              window.fetch = async (url, options) => { if (url.startsWith('./read')) await held; \
+                              return real(url, { ...options, signal: url.startsWith('./read') ? null : options.signal }) } }";
+    let (browser, node) = (Browser::start().await, RedisNode::start(&[]).await);
+    node.process.api.set("report", &"a line\n\n".repeat(1 << 15)).await;
+    browser.run_in_every_page(HOLD_READS).await;
+    browser.open(&node.process, "/#/keys?key=report").await;
+    browser.until(".one .loading", "Loading the value (256 KiB)").await;
+    browser.picture("loading").await;
+    browser.run("release()", &[]).await;
+    browser.until(".held", "all 262,144 characters").await;
+    assert!(browser.texts(".one .loading").await.is_empty());
+    browser.assert_no_errors().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Chromium"]
 async fn losing_value_of_a_field_is_shown_until_the_next_write() {
     let browser = Browser::start().await;
     let (cluster, ports) = cluster(&[]).await;

@@ -155,7 +155,7 @@ async fn every_view_shows_keys_and_values_as_text() {
 
     browser.open(node, "/").await;
     browser.until(".finding", &format!("{} keys have conflicting values", all.len())).await;
-    browser.until(".finding a.key", TEXTS[1]).await;
+    browser.until_unfolded(".finding a.key", TEXTS[1]).await;
     browser.pictures("scripts-findings").await;
     assert_only_text(&browser, &origin).await;
 
@@ -190,8 +190,8 @@ async fn every_view_shows_keys_and_values_as_text() {
     browser.pictures("scripts-conflicts").await;
     assert_only_text(&browser, &origin).await;
     browser.run("document.querySelector('.card input').click()", &[]).await;
-    browser.click(".card button[type=submit]", "Settle").await;
-    browser.until("#announcement", "Settled ").await;
+    browser.click(".card button[type=submit]", "Resolve").await;
+    browser.until("#announcement", "Resolved ").await;
     assert_only_text(&browser, &origin).await;
 }
 
@@ -231,7 +231,8 @@ async fn pending_writes_are_shown_as_text() {
     }
 
     browser.open(node, "/").await;
-    browser.click(".heal summary", "What would node2 get").await;
+    browser.until_unfolded(".heal summary", "Writes waiting for node2").await;
+    browser.click(".heal summary", "Writes waiting for node2").await;
     let waiting = "return [...document.querySelectorAll('.heal a.key')].map((link) => link.textContent)";
     until_shows(&browser, waiting, "", all.iter().map(|stored| shown_key(&stored.key))).await;
     browser.pictures("scripts-waiting").await;

@@ -46,7 +46,7 @@ async fn a_conflict_is_settled_by_the_keyboard_alone() {
     assert!(VALUES.contains(&chosen), "{chosen}");
     browser.tab_until("at.type === 'submit' && at.closest('.card')").await;
     browser.press(Key::Enter).await;
-    browser.until("#announcement", "Settled ").await;
+    browser.until("#announcement", "Resolved ").await;
     browser.until_gone(".card", KEY).await;
     browser.until(".view", "No key has a conflict.").await;
     // The focused element is gone, so the focus moves to a place where the user can go on.
@@ -85,8 +85,8 @@ async fn form_replaces_only_the_values_it_showed() {
         1,
         "what was shown stays"
     );
-    browser.click(".card button[type=submit]", "Settle").await;
-    browser.until("#announcement", "Settled ").await;
+    browser.click(".card button[type=submit]", "Resolve").await;
+    browser.until("#announcement", "Resolved ").await;
     cluster.until_equal(4).await;
     assert_eq!(cluster.api(2).values("cart").await, ["apples", "plums"], "plums were not seen, so they stay");
     browser.until(".card", "plums").await;

@@ -99,7 +99,7 @@ async fn token_is_requested_stored_per_tab_and_forgotten() {
     assert_eq!(browser.run(field, &[]).await, json!(["token-field", "password", "off", "Token"]));
     browser.pictures("token").await;
 
-    for (wrong, told) in [("causeway_wrong", "does not know that token"), ("two words", "has no blanks")] {
+    for (wrong, told) in [("causeway_wrong", "does not know that token"), ("two words", "has no spaces")] {
         give(&browser, wrong).await;
         browser.until("#token-problem", told).await;
         browser.run("document.querySelector('#token-field').value = ''", &[]).await;

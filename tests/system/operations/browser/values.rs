@@ -31,14 +31,14 @@ async fn settling_keeps_bytes_and_their_expiry() {
 
     browser.open(&cluster.nodes[0], "/#/conflicts").await;
     let counter = browser.until(".card", "42 (sum of a counter)").await;
-    assert!(counter.contains("Settling replaces the counter."), "{counter}");
+    assert!(counter.contains("Resolving replaces the counter."), "{counter}");
     browser.click(".option label", BYTES_SHOWN).await;
     // If the expiry is renewed after the user has chosen a value, the form keeps the choice and shows the new expiry.
     cluster.api(1).write(json!({ "touch": ["avatar"], "ttl": TTL })).await;
     browser.until(".option:has(:checked)", TIME_LEFT).await;
     browser.pictures("values").await;
-    browser.click(".card[data-key=avatar] button", "Settle").await;
-    browser.until("#announcement", "Settled ").await;
+    browser.click(".card[data-key=avatar] button", "Resolve").await;
+    browser.until("#announcement", "Resolved ").await;
 
     browser.open(&cluster.nodes[0], "/#/keys?key=avatar").await;
     browser.until(".held", BYTES_SHOWN).await;
@@ -124,8 +124,8 @@ async fn wrong_clock_is_reported_and_remaining_ttl_stays_right() {
     cluster.api(1).write(json!({ "values": { "login": "ada" }, "ttl": TTL })).await;
     browser.run_in_every_page("{ const now = Date.now; Date.now = () => now() - 86_400_000 }").await;
     browser.open(&cluster.nodes[0], "/").await;
-    let warning = browser.until(".warn[data-key=wrong-clock] h2", "ahead of the median").await;
-    assert!(warning.contains("node 0"), "{warning}");
+    let warning = browser.until(".warn[data-key=wrong-clock] h3", "ahead of the median").await;
+    assert!(warning.contains("node0"), "{warning}");
     browser.picture("clock").await;
 
     browser.open(&cluster.nodes[0], "/#/keys?key=login").await;

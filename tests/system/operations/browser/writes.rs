@@ -76,7 +76,8 @@ async fn a_write_is_followed_to_every_node() {
     browser.until(".timeline [data-key='0']", "accepted it at ").await;
     browser.until(".timeline [data-key='1']", "has it since ").await;
     browser.until(".timeline [data-key='2']", "lacks it").await;
-    browser.until(".timeline [data-key='2']", "can't be reached since ").await;
+    browser.until(".timeline [data-key='2']", "node2 is unreachable since ").await;
+    assert_eq!(browser.texts(".timeline [data-key='2'] details").await, ["Detail"], "the error is folded");
     browser.until(".view", "2 of 3 nodes are known to have it.").await;
     browser.pictures("receipt").await;
 
