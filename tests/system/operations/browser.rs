@@ -16,5 +16,6 @@ mod scripts;
 mod settle;
 mod tokens;
 mod traces;
+mod tutorial;
 mod values;
 mod writes;

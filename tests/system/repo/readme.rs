@@ -38,7 +38,8 @@ impl Shell {
         }
     }
 
-    fn check(&mut self, Example { command, output }: &Example) {
+    /// Types a command, and compares its output with the page.
+    pub(crate) fn check(&mut self, Example { command, output }: &Example) {
         assert!(!command.contains(" # "), "zsh takes a pasted comment for arguments: {command}");
         let printed = self.run(command);
         if let Some(shown) = output {
