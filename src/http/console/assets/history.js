@@ -53,7 +53,7 @@ function findingEvent(cluster, { finding, began, ended, isOngoing = false }, ind
     began,
     ended,
     level: `${findings.levelOf(finding)} ${isOngoing ? "ongoing" : "ended"}`,
-    words: [h("p", {}, headline, " ", suffix), h("p", { class: "muted" }, findings.message(finding))],
+    words: [h("p", {}, headline, " ", suffix), h("p", { class: "muted" }, isOngoing ? null : "Reported as: ", findings.message(finding))],
   };
 }
 
