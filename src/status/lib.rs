@@ -14,7 +14,8 @@ mod timings;
 
 pub use availability::Availability;
 pub use findings::{
-    ConflictWalk, EndedFinding, Finding, FindingKind, Incidents, PastEvents, PrimaryChange, SHARDS_SETTING, Severity,
+    ConflictWalk, EndedFinding, Finding, FindingKind, Incidents, OngoingFinding, PastEvents, PrimaryChange,
+    SHARDS_SETTING, Severity,
 };
 pub use inspector::{Inspector, NodeStatus, ProcessUsage};
 pub use peer_reports::{PeerReport, PendingReport, REPORT_TIMEOUT};
