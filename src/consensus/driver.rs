@@ -99,6 +99,7 @@ impl GroupDriver<'_> {
         reports.own.voters = status.voters.take();
         reports.own.was_member |= status.position.is_some();
         reports.own.is_fit &= !status.is_resting;
+        reports.own.is_fit &= !durable.links.iter().any(|link| link.rejects_as_removed);
         reports.own.is_current = status.followed.is_some();
         reports.own.reached.retain(|peer| status.unanswered.is_none_or(|leader| leader.voter.node != *peer));
         reports.own.unanswered_term = status.unanswered.map(|leader| leader.term);

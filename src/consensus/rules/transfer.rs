@@ -11,7 +11,8 @@
 //!
 //! A node is *fit* if it has caught up, has free disk space, and is not being drained or stopped. A node is unfit while the
 //! [watchdog](crate::watchdog) makes it rest, or while a peer has a *confirmed* time (one on which the clocks of a majority have
-//! agreed) and the node does not. If all disks are full, the primary stays, and writes get `OOM` after a second.
+//! agreed) and the node does not. It is also unfit while a peer lists it as removed: that peer would never follow it, and so never
+//! become ready in a rolling restart. If all disks are full, the primary stays, and writes get `OOM` after a second.
 //!
 //! A stopping voter is never a successor. But an old report may not show yet that its node is stopping. For example, the previous
 //! primary may have handed over its role just because it is stopping. So the primary chooses only a voter whose report shows an

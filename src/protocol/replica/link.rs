@@ -103,6 +103,8 @@ struct Link {
     heard: Option<WallMs>,
     /// Set if the last attempt has found a node of another cluster at the peer's address.
     foreign: Option<ForeignCluster>,
+    /// Whether the peer has rejected the last attempt, because it lists this node as removed.
+    rejects_as_removed: bool,
     /// Identifies the last peer state that came in an answer from the peer's address. The next push carries this id, as proof that
     /// this node sent the push after that answer.
     echo: Option<Echo>,
@@ -151,6 +153,7 @@ impl Link {
             unreachable_since: self.unreachable.map(|since| since.wall),
             heard: self.heard,
             foreign: self.foreign,
+            rejects_as_removed: self.rejects_as_removed,
             contact,
             has_answered: progress.is_some_and(|progress| progress.answered),
             vector: peer_state.map(|peer_state| peer_state.synced.as_ref().unwrap_or(&peer_state.vector).clone()),

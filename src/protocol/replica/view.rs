@@ -137,6 +137,8 @@ pub struct LinkView {
     pub contact: PeerContact,
     /// Set if a node of another cluster has the peer's address.
     pub foreign: Option<ForeignCluster>,
+    /// Whether the peer lists this node as removed. The removal need not be [agreed](AgreedRemovals) yet.
+    pub rejects_as_removed: bool,
     /// Whether the peer has answered a push since both nodes last started.
     pub has_answered: bool,
     /// The ops that the peer has on its disk, according to the newest peer state.

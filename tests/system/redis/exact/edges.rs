@@ -70,6 +70,22 @@ async fn voter_that_has_left_is_dropped_before_the_last_restart() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs root"]
+async fn primary_that_is_being_removed_transfers_its_role() {
+    let Some(mut bed) = Testbed::start(&[0, 1, 2, 3], &EXACT).await else { return };
+    for id in THREE {
+        bed.api(id).set_draining(true).await;
+    }
+    bed.primary_among(&[3]).await;
+    for id in THREE {
+        bed.api(id).set_draining(false).await;
+    }
+    bed.remove(3);
+    bed.roll(&[0]).await;
+    assert_eq!(bed.client(0).call("INCR id"), 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs root"]
 async fn one_wrong_list_of_removed_nodes_stops_no_write_of_the_peers() {
     let Some(mut bed) = Testbed::start(&THREE, &EXACT).await else { return };
     bed.list = vec![0, 1, 3];
