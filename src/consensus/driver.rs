@@ -93,13 +93,13 @@ impl GroupDriver<'_> {
         reports.own.is_stopping = self.group.stopping_since.get().is_some();
         reports.own.has_confirmed_time = durable.time.is_confirmed;
         reports.own.is_fit = host.is_serving && !reports.own.is_stopping && !reports.lacks_confirmed_time();
+        reports.own.is_fit &= !durable.links.iter().any(|link| link.rejects_as_removed);
 
         let mut status = self.lifecycle.tick_member(&reports).await;
         reports.own.group = status.position;
         reports.own.voters = status.voters.take();
         reports.own.was_member |= status.position.is_some();
         reports.own.is_fit &= !status.is_resting;
-        reports.own.is_fit &= !durable.links.iter().any(|link| link.rejects_as_removed);
         reports.own.is_current = status.followed.is_some();
         reports.own.reached.retain(|peer| status.unanswered.is_none_or(|leader| leader.voter.node != *peer));
         reports.own.unanswered_term = status.unanswered.map(|leader| leader.term);
