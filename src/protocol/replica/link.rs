@@ -13,11 +13,10 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use super::caches::CacheSettings;
-use super::cluster_id::ForeignCluster;
 use super::effect::{Effect, LinkId, MonoMs, Now, OpRange, SendOrder};
 use super::horizon::{PeerContact, PeerFlow, PeerHorizon};
 use super::log::LogState;
-use super::message::{Echo, PeerState, Push};
+use super::message::{Echo, PeerState, Push, Rejection};
 use super::peer_progress::{self, PeerProgress};
 use super::view::LinkView;
 use super::window::{BEAT_MS, HURRY_MS, InFlight, PushPayload, SendWindow};
@@ -101,10 +100,8 @@ struct Link {
     /// Since when the peer is unreachable. A single quick failure does not count.
     unreachable: Option<Now>,
     heard: Option<WallMs>,
-    /// Set if the last attempt has found a node of another cluster at the peer's address.
-    foreign: Option<ForeignCluster>,
-    /// Whether the peer has rejected the last attempt, because it lists this node as removed.
-    rejects_as_removed: bool,
+    /// Why the node at the peer's address has rejected the last attempt, if it has.
+    rejection: Option<Rejection>,
     /// Identifies the last peer state that came in an answer from the peer's address. The next push carries this id, as proof that
     /// this node sent the push after that answer.
     echo: Option<Echo>,
@@ -152,8 +149,8 @@ impl Link {
             node: self.node,
             unreachable_since: self.unreachable.map(|since| since.wall),
             heard: self.heard,
-            foreign: self.foreign,
-            rejects_as_removed: self.rejects_as_removed,
+            foreign: if let Some(Rejection::OtherCluster(foreign)) = self.rejection { Some(foreign) } else { None },
+            rejects_as_removed: matches!(self.rejection, Some(Rejection::Removed { .. })),
             contact,
             has_answered: progress.is_some_and(|progress| progress.answered),
             vector: peer_state.map(|peer_state| peer_state.synced.as_ref().unwrap_or(&peer_state.vector).clone()),

@@ -89,8 +89,7 @@ impl Links {
         let is_undelivered = |ops: &OpRange| ops.origin.node == self.options.node && !is_full;
         let undelivered = Vec::from_iter(link.lacks(log).iter().copied().filter(is_undelivered));
         link.horizon.record_delivery(message.sent, &undelivered);
-        link.foreign = None;
-        link.rejects_as_removed = false;
+        link.rejection = None;
         link.forward.extend(answer.missing.iter().map(|dot| dot.origin));
         if let Some(since) = link.unreachable.take() {
             let lacks = link.lacks(log).iter().map(OpRange::count).sum();
@@ -118,9 +117,8 @@ impl Links {
         }
         link.sent.clear();
         link.back_off(now.mono, random);
-        link.rejects_as_removed = matches!(rejection, Some(Rejection::Removed { .. }));
-        link.foreign = if let Some(Rejection::OtherCluster(foreign)) = rejection { Some(foreign) } else { None };
-        if matches!(rejection, Some(Rejection::Misdirected { .. })) && !link.configured {
+        link.rejection = rejection;
+        if matches!(link.rejection, Some(Rejection::Misdirected { .. })) && !link.configured {
             // Another node has that address now. Its next answer shows its id.
             link.node = None;
             link.progress = None;
