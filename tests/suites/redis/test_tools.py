@@ -80,7 +80,7 @@ def test_the_prompt_has_help_and_hints(node: Node, tool: str) -> None:
     environment = os.environ | {"TERM": "xterm", "REDISCLI_HISTFILE": os.devnull}
     with running(command, stdin=device, stdout=device, stderr=device, env=environment) as process:
         type_until(terminal, "", prompt)
-        type_until(terminal, "help SET\r", rf"key value \[NX\|XX\|.*Writes a value.*{prompt}")
+        type_until(terminal, "help SET\r", rf"key value \[NX\|XX\|IFEQ old\|IFNE old\].*Writes a value.*{prompt}")
         type_until(terminal, "help @hash\r", f"HGETALL.*{prompt}")
         type_until(terminal, "help @set\r", f"SINTERCARD.*{prompt}")
         type_until(terminal, "help @list\r", f"BLMOVE.*{prompt}")
