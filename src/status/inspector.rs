@@ -1,4 +1,4 @@
-//! [`Inspector`]: what status pages and metrics ask about a node. No read or write of a key depends on it.
+//! [`Inspector`]: what status pages and metrics ask about a node. No read or write of a key waits for it.
 
 use std::sync::{Arc, OnceLock};
 

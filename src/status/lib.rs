@@ -3,7 +3,7 @@
 //! The [`Recorder`] observes the node, and keeps its recent events. The [`Inspector`] combines these with the node's current state
 //! and with the reports of its peers. `http`, `redis`, `replication` and `observability` share one inspector.
 //!
-//! Promise: no read or write of a key depends on this crate. It must not know HTTP, sockets or telemetry.
+//! Promise: no read or write of a key waits for this crate. It must not know HTTP, sockets or telemetry.
 
 mod availability;
 mod findings;
