@@ -1,7 +1,6 @@
 """Nodes as processes of the real binary, and ways between them that can be cut."""
 
 import asyncio
-import itertools
 import os
 import signal
 import socket
@@ -11,7 +10,7 @@ import sys
 import threading
 import time
 from collections.abc import Callable, Coroutine, Iterator
-from contextlib import contextmanager, suppress
+from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from typing import Any, Self, TypeVar
 
@@ -50,16 +49,33 @@ def get(url: str, cookies: httpx.Cookies | None = None, headers: dict[str, str] 
     return httpx.get(url, cookies=cookies, headers=headers, timeout=WAIT_LIMIT_SECONDS, trust_env=False, verify=TLS)
 
 
-# Below those that the system gives to whoever asks for any: of these, another connection could have one before it is
-# listened on. Processes that run at the same time begin at different ones.
-_PORTS = itertools.count(os.getpid() * 101)
+def _reserved_ports() -> Iterator[int]:
+    """Yield ports below the ephemeral range, which no other test process uses.
+
+    A process owns a block of TCP ports as long as it holds the UDP port with the block's first number. The Rust tests
+    follow the same rule.
+    """
+    block = 50
+    with ExitStack() as locks:
+        for first in range(20_000, 30_000, block):
+            lock = socket.socket(type=socket.SOCK_DGRAM)
+            try:
+                lock.bind(("127.0.0.1", first))
+            except OSError:
+                lock.close()
+                continue
+            locks.enter_context(lock)
+            yield from range(first, first + block)
+
+
+_PORTS = _reserved_ports()
 
 
 def free_ports(count: int) -> list[int]:
     """Find ports that nobody has, and that no other test gets."""
     ports: list[int] = []
     while len(ports) < count:
-        port = 20_000 + next(_PORTS) % 10_000
+        port = next(_PORTS)
         with socket.socket() as probe:
             probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
             try:
