@@ -128,7 +128,7 @@ yield_processors() { # lets other steps go first, for the rest of this subshell
   renice --priority 10 --pid "$BASHPID" >/dev/null
 }
 
-# Builds the last release from git's history and sets CAUSEWAY_PREVIOUS. Ends the step if there is no history.
+# Builds the last release from git's history and sets CAUSEWAY_TEST_PREVIOUS. Ends the step if there is no history.
 need_previous_release() {
   local version commit crate source=$scratch/previous unoptimized=()
   read -r version commit < <(tail -n 1 tests/releases/commits)
@@ -136,8 +136,8 @@ need_previous_release() {
     leave_out "the upgrade from $version, which is not in this clone's history"
     exit
   fi
-  export CAUSEWAY_PREVIOUS=$target/releases/causeway-$commit
-  if [ -x "$CAUSEWAY_PREVIOUS" ]; then return; fi
+  export CAUSEWAY_TEST_PREVIOUS=$target/releases/causeway-$commit
+  if [ -x "$CAUSEWAY_TEST_PREVIOUS" ]; then return; fi
   mkdir -p "$source"
   # Cargo would take files with old times for sources that it has built.
   git archive "$commit" | tar --extract --touch --directory "$source"
@@ -149,7 +149,20 @@ need_previous_release() {
   for crate in "$source"/src/*/; do unoptimized+=(--config "profile.dev.package.causeway-$(basename "$crate").opt-level=0"); done
   RUSTC_WORKSPACE_WRAPPER=$(command -v env) CARGO_BUILD_BUILD_DIR=$target cargo build --locked --workspace --bin causeway \
     --example presence --manifest-path "$source/Cargo.toml" --target-dir "$target/releases" "${unoptimized[@]}"
-  cp "$target/releases/debug/causeway" "$CAUSEWAY_PREVIOUS"
+  cp "$target/releases/debug/causeway" "$CAUSEWAY_TEST_PREVIOUS"
+}
+
+need_previous_image() { # wraps the last release in the image CAUSEWAY_TEST_PREVIOUS_IMAGE
+  need_previous_release
+  need_docker
+  export CAUSEWAY_TEST_PREVIOUS_IMAGE=causeway-test:previous
+  CAUSEWAY_IMAGE=$CAUSEWAY_TEST_PREVIOUS_IMAGE deploy/offline/node-image --from "$CAUSEWAY_TEST_PREVIOUS"
+}
+
+extract_previous_files() { # copies the last release's files for deployment to $scratch/previous-files
+  mkdir "$scratch/previous-files"
+  git archive "$(tail -n 1 tests/releases/commits | cut -d ' ' -f 2)" deploy docker-compose.yml .env |
+    tar --extract --directory "$scratch/previous-files"
 }
 
 need_image() { # need_image BINARY: wraps the binary in the image that the tests of containers use

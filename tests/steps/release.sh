@@ -259,6 +259,9 @@ step_planted() {
 step_compose() {
   need_build
   need_python_client
+  need_previous_image
+  extract_previous_files
+  export CAUSEWAY_TEST_PREVIOUS_COMPOSE_FILE=$scratch/previous-files/docker-compose.yml
   CAUSEWAY_TEST_PYTHON=$(command -v python) run_compose "${tests_of[compose]} - test(/^deploy::compose::(hour|readme)::/)"
 }
 
@@ -274,27 +277,20 @@ run_compose() { # run_compose FILTER [OPTION...]
 step_pods() {
   kube=$shared/bin/kube cluster=$target/kube
   [ -x "$kube" ] || { leave_out "the chart on a real Kubernetes, because $kube is missing" && return; }
-  if ! extract_released 0.8.0 deploy; then
-    leave_out "the chart on a real Kubernetes, because 0.8.0 is not in this clone's history"
-    return
-  fi
+  need_previous_image
+  extract_previous_files
   need_python kubernetes tests/suites/kubernetes/requirements.txt
   need_helm
   need_static_binary
   need_image "$binary"
   docker tag "$CAUSEWAY_IMAGE" "${CAUSEWAY_IMAGE%:*}:next"
-  docker save --output "$scratch/images.tar" "$CAUSEWAY_IMAGE" "${CAUSEWAY_IMAGE%:*}:next"
+  docker save --output "$scratch/images.tar" "$CAUSEWAY_IMAGE" "${CAUSEWAY_IMAGE%:*}:next" "$CAUSEWAY_TEST_PREVIOUS_IMAGE"
   trap '"$kube" down "$cluster"' EXIT
   "$kube" up "$cluster"
   "$kube" load-image "$cluster" "$scratch/images.tar" >/dev/null
   "$kube" kubectl "$cluster" config view --flatten >"$scratch/kubeconfig"
   KUBECONFIG=$scratch/kubeconfig PATH=$(dirname "$binary"):$cluster/tools/bin:$PATH \
     timeout --verbose 1800 "$kube" run "$cluster" python tests/suites/kubernetes/scenarios.py "$CAUSEWAY_IMAGE" "$scratch"
-}
-
-extract_released() { # extract_released VERSION DIRECTORY: copies a directory of a release to $scratch/VERSION
-  mkdir "$scratch/$1"
-  git archive "$(sed -n "s/^$1 //p" tests/releases/commits):$2" | tar --extract --directory "$scratch/$1"
 }
 
 step_swarm() {

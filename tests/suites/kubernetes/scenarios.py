@@ -1,7 +1,7 @@
 """Runs the commands of deploy/kubernetes/README.md on a real Kubernetes: `scenarios.py IMAGE SCRATCH [SCENARIO...]`.
 
 `tests/run pods` starts it in the cluster's network. The cluster has the image, also with the tag `next`.
-SCRATCH/0.8.0 has the directory `deploy` of that release.
+The tag `previous` is the last release, and SCRATCH/previous-files has that release's directory `deploy`.
 The scenarios mostly wait, so several run at once, in namespaces.
 """
 
@@ -22,6 +22,9 @@ from load import Clients
 from operator_shell import REQUESTS, Shell, blocks_run, until
 
 UPGRADE = "helm upgrade causeway deploy/helm/causeway --reuse-values"
+INSTALL_PREVIOUS = (
+    "helm install causeway ../previous-files/deploy/helm/causeway --values values.yaml --wait --set tokens.secretName="
+)
 ANONYMOUS = "settings.CAUSEWAY_ALLOW_ANONYMOUS=1"
 # A node that gets too little CPU takes its peers for away.
 AT_ONCE = 3
@@ -116,8 +119,7 @@ def released_chart(new_shell: NewShell) -> None:
     shell = new_shell("released")
     shell.prepare()
     # The old chart runs today's image, which needs the permission.
-    chart = "../0.8.0/helm/causeway"
-    shell.run(f"helm install causeway {chart} --values values.yaml --set tokens.secretName=,{ANONYMOUS} --wait")
+    shell.run(f"{INSTALL_PREVIOUS},{ANONYMOUS}")
     clients = Clients(shell).seeded()
     shell.refused(f"{UPGRADE} --set settings.CAUSEWAY_ALLOW_ANONYMOUS=0", "set tokens.secretName")
     shell.refused(f"{UPGRADE} --set replicas=4", "set `joining` first")
@@ -135,6 +137,22 @@ def released_chart(new_shell: NewShell) -> None:
         assert "value: 256Mi" in shell.run(f"kubectl get pod/causeway-{node} --output yaml")
     shell.run(UPGRADE)
     assert "CAUSEWAY_RESOLVE" not in shell.run("kubectl get statefulset/causeway --output yaml")
+
+
+def upgrade_of_last_release(new_shell: NewShell) -> None:
+    """Upgrades the last release's chart and image, whose clients have no tokens, as upgrading.md says."""
+    shell = new_shell("upgrade")
+    shell.prepare()
+    (shell.directory / "admin").unlink()
+    shell.run(f"{INSTALL_PREVIOUS},image.tag=previous")
+    clients = Clients(shell).seeded()
+    status, upgrade, _rollback = readme.BLOCKS["Upgrade", 0].splitlines()
+    assert "primary: node" not in shell.run(status)
+    shell.refused(upgrade, "set tokens.secretName")
+    with clients.under_load():
+        shell.run(f"{upgrade} --set {ANONYMOUS}")
+        until("the databases are ordered", lambda: "primary: node" in shell.attempt(status).stdout)
+    assert shell.run("kubectl get pods --output jsonpath={..containers..image}").count(":next") >= 3
 
 
 def grow_and_shrink(shell: Shell, clients: Clients) -> None:
@@ -307,7 +325,7 @@ def kustomize(new_shell: NewShell) -> None:
     shell.prepare()
     manifests = shell.directory / "deploy/kubernetes"
     current = manifests.rename(shell.directory / "current")
-    shutil.copytree(shell.directory.parent / "0.8.0/kubernetes", manifests)
+    shutil.copytree(shell.directory.parent / "previous-files/deploy/kubernetes", manifests)
     (manifests / "overlays/mine").mkdir()
     images = [{"name": "causeway", "newName": shell.repository, "newTag": shell.tag}]
     changes = {
@@ -405,6 +423,7 @@ def main(image: str, scratch: str, *names: str) -> None:
         undo,
         evictions,
         released_chart,
+        upgrade_of_last_release,
         sites,
         shards,
         invalid_settings,

@@ -17,6 +17,7 @@ mod readme;
 mod sites;
 mod soak;
 mod traces;
+mod upgrade;
 
 /// Makes a new key: the volumes may hold those of earlier runs.
 pub(super) fn unique(name: &str) -> String {

@@ -78,7 +78,7 @@ fn installed_shop() -> TempDir {
     directory
 }
 
-fn typed_sections() -> TempDir {
+pub(super) fn typed_sections() -> TempDir {
     let directory = TempDir::new().unwrap();
     let typed = directory.path().join("typed");
     fs::create_dir(&typed).unwrap();
@@ -92,7 +92,7 @@ fn typed_sections() -> TempDir {
     directory
 }
 
-fn run_on_hosts(directory: &Path, script: &str) {
+pub(super) fn run_on_hosts(directory: &Path, script: &str) {
     fs::write(directory.join("hosts.sh"), include_str!("sites/hosts.sh")).unwrap();
     fs::write(directory.join("script.sh"), script).unwrap();
     let mut shell = Command::new("unshare");

@@ -17,7 +17,7 @@ use serde_json::json;
 use tokio::task::JoinHandle;
 
 use crate::deploy::compose::unique;
-use crate::deploy::upgrade::read_back;
+use crate::deploy::upgrade::ledger::read_back;
 
 const NODES: usize = 3;
 const CLIENTS: usize = 6;

@@ -1,49 +1,40 @@
 //! A rolling upgrade: this version replaces the previous one on three nodes, node by node and on the same directories,
 //! while clients write to all of them.
 //!
-//! `CAUSEWAY_PREVIOUS` names the program of the previous version; `tests/run upgrade` builds it from the last commit that
+//! `CAUSEWAY_TEST_PREVIOUS` names the program of the previous version; `tests/run upgrade` builds it from the last commit that
 //! `tests/releases/commits` names. `tests/it/releases.rs` opens the data of all releases.
 
 mod commands;
 mod databases;
 mod defaults;
 mod going_back;
+mod init;
 mod kinds;
+pub(super) mod ledger;
 mod sessions;
 mod streams;
 
-use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
-use causeway_checker::history::{Call, NodeId, Outcome, Replaces, Volume, What};
-use causeway_testkit::history::{Recorder, Sent, unanswered, written};
+use causeway_checker::history::{NodeId, Volume, What};
+use causeway_testkit::history::Recorder;
 use causeway_testkit::load::{Load, Plan, read_all};
 use causeway_testkit::redis::{cluster_with, with_all};
-use causeway_testkit::{Api, Cluster, Launch, Random, send, send_ok, setting, until};
-use parking_lot::Mutex;
+use causeway_testkit::{Cluster, Launch, Random, setting};
 use serde_json::{Value, json};
 use tokio::task::JoinHandle;
 
+use self::ledger::{Ledger, read_back};
+
 const NODES: usize = 3;
 
-/// The pause between two writes of a writer.
-const THINK: Duration = Duration::from_millis(4);
-
-/// The number of keys in one read request.
-const KEYS_A_READ: usize = 1_000;
-
-/// So many writes each node must take before each step.
-const WRITES_A_STEP: usize = 40;
-
-/// The session numbers of the writers, and of the marks, in the history. The load uses smaller ones.
-const WRITERS: u32 = 100;
+/// The session number of the marks in the history. The load and the ledger use smaller ones.
 const MARKERS: u32 = 200;
 
 fn previous() -> PathBuf {
-    setting("CAUSEWAY_PREVIOUS").into()
+    setting("CAUSEWAY_TEST_PREVIOUS").into()
 }
 
 /// Makes a launch run a program; `None` is this version, with the setting that keeps the way back open.
@@ -97,11 +88,7 @@ impl Upgrade {
         let plan = Plan { seed, sessions: 6, keys: 24, value_digits: 1, think, requests: usize::MAX, nodes };
         let load = Load::start(&plan, &recorder);
         let ledger = Ledger::new(recorder.clone());
-        let writers = plan.nodes.iter().map(|(node, api)| {
-            let (node, api, ledger) = (*node as usize, api.clone(), ledger.clone());
-            tokio::spawn(async move { ledger.keep_writing(node, &api).await })
-        });
-        let writers = writers.collect();
+        let writers = ledger.start_writers(plan.nodes.iter().map(|(_, api)| api));
         let mut upgrade = Self { cluster, protocols: Vec::new(), recorder, plan, load, ledger, writers };
         for node in 0..NODES {
             let protocol = upgrade.protocol_of(node).await;
@@ -116,7 +103,7 @@ impl Upgrade {
 
     /// Stops a node as an operator does. From now on, its writers may fail.
     async fn stop(&mut self, node: usize) {
-        self.ledger.down[node].store(true, Ordering::SeqCst);
+        self.ledger.set_down(node, true);
         self.recorder.node(node as NodeId, What::Down);
         let status = self.cluster.nodes.remove(node).terminate().await;
         assert!(status.success(), "node {node} ended with {status}");
@@ -127,7 +114,7 @@ impl Upgrade {
         let started = reversibly(&self.cluster.launches[node], program).start_ready().await;
         self.cluster.nodes.insert(node, started);
         self.recorder.node(node as NodeId, What::Up(Volume::Kept));
-        self.ledger.down[node].store(false, Ordering::SeqCst);
+        self.ledger.set_down(node, false);
         self.protocols[node] = self.protocol_of(node).await;
     }
 
@@ -179,10 +166,7 @@ impl Upgrade {
     }
 
     async fn finish(self) {
-        self.ledger.stop.store(true, Ordering::SeqCst);
-        for writer in self.writers {
-            writer.await.unwrap();
-        }
+        self.ledger.stop_writers(self.writers).await;
         self.load.stop().await;
         self.recorder.finals(&self.plan.nodes).await;
         for node in 0..NODES {
@@ -201,80 +185,4 @@ impl Upgrade {
 async fn switch(cluster: &mut Cluster, node: usize, program: Option<&Path>) {
     cluster.launches[node] = reversibly(&cluster.launches[node], program);
     cluster.restart(node).await;
-}
-
-/// The values that a node shows for these keys.
-pub(super) async fn read_back(api: &Api, expected: &BTreeMap<String, String>) -> BTreeMap<String, String> {
-    let keys: Vec<&String> = expected.keys().collect();
-    let mut shown = BTreeMap::new();
-    for keys in keys.chunks(KEYS_A_READ) {
-        let answer = send_ok(api.read_many("", keys)).await;
-        let values = answer.json()["values"].as_object().unwrap().clone();
-        shown.extend(values.into_iter().filter_map(|(key, value)| Some((key, value.as_str()?.to_owned()))));
-    }
-    shown
-}
-
-/// Writes to every node all the time, each time to a new key, and keeps the acknowledged writes.
-struct Ledger {
-    recorder: Arc<Recorder>,
-    acknowledged: Mutex<BTreeMap<String, String>>,
-    /// Acknowledged writes of each node.
-    counts: [AtomicUsize; NODES],
-    /// The nodes that need not answer.
-    down: [AtomicBool; NODES],
-    stop: AtomicBool,
-}
-
-impl Ledger {
-    fn new(recorder: Arc<Recorder>) -> Arc<Self> {
-        let (acknowledged, counts, down, stop) = Default::default();
-        Arc::new(Self { recorder, acknowledged, counts, down, stop })
-    }
-
-    fn acknowledged(&self) -> BTreeMap<String, String> {
-        self.acknowledged.lock().clone()
-    }
-
-    /// Waits until every node has acknowledged more writes.
-    async fn go_on(&self) {
-        let counts = || self.counts.each_ref().map(|count| count.load(Ordering::SeqCst));
-        let before = counts();
-        let enough = async || {
-            let mut grown = counts().into_iter().zip(before).map(|(now, before)| now - before);
-            grown.all(|grown| grown >= WRITES_A_STEP).then_some(())
-        };
-        until(enough, async || format!("too few writes are acknowledged: {:?} after {before:?}", counts())).await;
-    }
-
-    async fn keep_writing(&self, node: usize, api: &Api) {
-        for count in 0.. {
-            if self.stop.load(Ordering::SeqCst) {
-                return;
-            }
-            let was_down = self.down[node].load(Ordering::SeqCst);
-            let key = format!("ledger-{node}-{count}");
-            let written = self.write(WRITERS + node as u32, node, api, &key).await;
-            let is_down = was_down || self.down[node].load(Ordering::SeqCst);
-            assert!(written.is_some() || is_down, "node {node} did not take {key}");
-            self.counts[node].fetch_add(usize::from(written.is_some()), Ordering::SeqCst);
-            tokio::time::sleep(THINK).await;
-        }
-    }
-
-    /// Writes a key, and records that for the checker. Returns the value if the write was acknowledged.
-    async fn write(&self, session: u32, node: usize, api: &Api, key: &str) -> Option<String> {
-        let value = self.recorder.value();
-        let (keys, deletes, replaces) = (vec![key.into()], Vec::new(), Replaces::Held);
-        let call = Call::Write { value, keys, deletes, replaces };
-        let sent = Sent { session, node: node as NodeId, start: self.recorder.now(), context: None, call };
-        let answer = send(api.patch("", &json!({ key: value.to_string() }))).await;
-        let outcome = answer.as_ref().map_or_else(unanswered, |answer| written(answer).0);
-        let is_written = matches!(outcome, Outcome::Written { .. });
-        self.recorder.request(sent, outcome);
-        is_written.then(|| {
-            self.acknowledged.lock().insert(key.to_owned(), value.to_string());
-            value.to_string()
-        })
-    }
 }

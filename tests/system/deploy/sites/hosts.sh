@@ -105,11 +105,11 @@ redis() { REDISCLI_AUTH=$(<"$top/shop.token") timeout "$timeout" redis-cli --tls
 
 install_binary() { # install_binary BINARY HOST...: on the hosts, and on the operator's machine
   local host
-  mkdir release
-  ln -s "$1" release/causeway-0-x86_64-unknown-linux-gnu
+  mkdir -p release
+  ln -sf "$1" release/causeway-0-x86_64-unknown-linux-gnu
   (cd release && sha256sum -- causeway-* >SHA256SUMS)
   for host in "${@:2}"; do
-    cp -P release/* "hosts/$host/home"
+    cp -P --remove-destination release/* "hosts/$host/home"
     eventually ssh "$host" systemctl is-active sysinit.target
     type_at "$host" 'The binary'
   done
