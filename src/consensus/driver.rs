@@ -112,6 +112,7 @@ impl GroupDriver<'_> {
             is_joining: host.is_joining,
             is_removed,
             refuses_ops: host.refuses_ops,
+            is_blocked: rival.as_ref().is_some_and(|rival| rival.blocks_this_node),
             side: self.side_state,
         };
         reports.own.group_state = self.group_state.update(counted, condition, &reports);
@@ -196,7 +197,8 @@ impl GroupDriver<'_> {
             GroupStatus { group_state, primary, obstacle, warnings: diagnosis::warnings(reports), ..member.group };
         let views = &self.group.context.view;
         let old = views.borrow().clone();
-        let new = GroupView { route, status, is_ready: old.is_ready || is_ready, is_unavailable };
+        let is_blocked = rival.is_some_and(|rival| rival.blocks_this_node);
+        let new = GroupView { route, status, is_ready: old.is_ready || is_ready, is_unavailable, is_blocked };
         if new != old {
             log_changes(&old.status, &new.status);
             views.send_replace(new);

@@ -15,6 +15,8 @@ pub struct GroupView {
     /// seconds. It lags if it is behind its primary. If it has no primary, it lags while it is catching up with the peers that it
     /// still reaches.
     pub is_unavailable: bool,
+    /// Whether a second Raft group has a primary, and this node stays in its own group until the operator dissolves one.
+    pub is_blocked: bool,
 }
 
 /// The primary of a term.

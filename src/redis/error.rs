@@ -222,7 +222,9 @@ impl From<OrderRefusal> for CommandError {
     fn from(error: OrderRefusal) -> Self {
         match error {
             OrderRefusal::Unwritable(error) => error.into(),
-            OrderRefusal::NoMajority | OrderRefusal::Joining => refusal("NOREPLICAS", error.to_string()),
+            OrderRefusal::NoMajority | OrderRefusal::Joining | OrderRefusal::SecondGroup => {
+                refusal("NOREPLICAS", error.to_string())
+            }
             OrderRefusal::NotJoined(_) => refusal("ERR", error.to_string()),
         }
     }

@@ -9,6 +9,7 @@
 //! | has been without a primary for less than five seconds | `Searching` | wait |
 //! | requires a quorum | `Partitioned` | are rejected |
 //! | reaches a node that has a primary, and has no disk space for ops | `Partitioned` | are rejected |
+//! | is blocked by a [second group](super::rivalry) that has a primary | `Partitioned` | are rejected |
 //! | reaches a node that has a primary, and is not overdue | `Searching` | wait |
 //! | has never caught up | `Partitioned` | are rejected |
 //! | has a writer on its [side](super::side) | `WithoutQuorum` | run at that writer |
@@ -46,6 +47,8 @@ pub(crate) struct OwnCondition {
     pub(crate) is_removed: bool,
     /// Whether the disk is too full to take the ops of peers.
     pub(crate) refuses_ops: bool,
+    /// Whether a [second group](super::rivalry) has a primary, and this node can't join it.
+    pub(crate) is_blocked: bool,
     /// Whether the node's [side](super::side) has chosen a node to run its writes without a quorum, as of the previous update.
     pub(crate) side: SideState,
 }
@@ -95,7 +98,7 @@ impl GroupStateRule {
             GroupState::Unordered
         } else if self.without_primary < PARTITIONED_AFTER {
             GroupState::Searching
-        } else if reports.options.needs_majority || is_full_follower {
+        } else if reports.options.needs_majority || is_full_follower || condition.is_blocked {
             GroupState::Partitioned
         } else if reaches_order && !self.is_overdue() {
             GroupState::Searching

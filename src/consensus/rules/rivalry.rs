@@ -25,6 +25,9 @@
 //! Each member is suspended when it starts. So the group of the returning hosts is not active at first, and a working group does
 //! not yield to it. In the last two rows, a voter keeps its journal, and the operator decides which group ends. The committed ops
 //! of both groups merge by replication.
+//!
+//! Until the operator decides, such a voter is *blocked* while the rival has a primary: it rejects ordered writes. If it wrote without
+//! a quorum instead, nodes that reach each other would keep repeating ids.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -109,6 +112,8 @@ pub(crate) struct RivalGroup {
     pub(crate) supersedes: bool,
     /// Whether this node should leave its group now, so that the rival can admit it.
     pub(crate) takes_this_node: bool,
+    /// Whether the rival has a primary, and this node stays in its own group until the operator acts.
+    pub(crate) blocks_this_node: bool,
 }
 
 #[derive(Default)]
@@ -135,10 +140,12 @@ impl RivalryRule {
         let rival = rivals.max_by_key(ReportedGroup::has_primary)?;
         let supersedes = rival.supersedes(&own);
         let has_no_vote = !voters.is_empty() && !voters.iter().any(|set| set.contains(&reports.own.voter));
+        let may_leave = supersedes || has_no_vote;
         Some(RivalGroup {
             nodes: Vec::from_iter(rival.nodes().collect::<BTreeSet<_>>()),
             supersedes,
-            takes_this_node: (supersedes || has_no_vote) && rival.has_primary() && self.stale_for.is_zero(),
+            takes_this_node: may_leave && rival.has_primary() && self.stale_for.is_zero(),
+            blocks_this_node: !may_leave && rival.has_primary(),
         })
     }
 }

@@ -44,6 +44,7 @@ fn group_state_follows_the_own_condition() {
     let rows = [
         (OwnCondition { has_primary: true, ..none }, [Led; 2]),
         (OwnCondition { is_joining: true, ..none }, [Searching, Partitioned]),
+        (OwnCondition { is_blocked: true, ..none }, [Searching, Partitioned]),
         (OwnCondition { is_removed: true, has_primary: true, ..none }, [Partitioned; 2]),
     ];
     for (condition, expected) in rows {

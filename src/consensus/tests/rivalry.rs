@@ -14,10 +14,11 @@ const NEW: [usize; 3] = [0, 3, 4];
 enum Reaction {
     GoesOn,
     Yields,
+    IsBlocked,
     Leaves,
 }
 
-use Reaction::{GoesOn, Leaves, Yields};
+use Reaction::{GoesOn, IsBlocked, Leaves, Yields};
 
 /// Sets up two groups, as node `own` sees them. Node 0 has left the group of the voters 0 to 2, and formed a new group with 3 and
 /// 4. The new group has the lower id. Both groups have a primary.
@@ -42,6 +43,7 @@ fn react(rule: &mut RivalryRule, awake: Duration, scene: &Scene) -> Reaction {
     match scene.judge(|reports| rule.update(awake, reports)) {
         None => GoesOn,
         Some(rival) if rival.takes_this_node => Leaves,
+        Some(rival) if rival.blocks_this_node => IsBlocked,
         Some(_) => Yields,
     }
 }
@@ -55,7 +57,7 @@ fn at_most_one_of_two_groups_goes_on() {
         ("its successor", |s| _ = seen_by(3, s), GoesOn),
         ("the successor has no primary", |s| _ = seen_by(1, s).isolate(), Yields),
         ("the successor is doomed", |s| NEW.iter().for_each(|it| seen_by(1, s).position(*it).is_doomed = true), GoesOn),
-        ("both are active", |s| _ = undecided(1, &[], s), Yields),
+        ("both are active", |s| _ = undecided(1, &[], s), IsBlocked),
         ("the rival has just started", |s| _ = undecided(3, &OLD, s), GoesOn),
         ("the rival holds an election", |s| _ = undecided(1, &OLD, s).isolate(), Yields),
         ("both start, the higher id", |s| _ = undecided(1, &[1, 2, 3, 4], s), GoesOn),
@@ -69,7 +71,7 @@ fn at_most_one_of_two_groups_goes_on() {
                 s.wipe(&[4]).nodes[4].group = position;
                 s.nodes[4].voters = s.nodes[1].voters.clone();
             },
-            Yields,
+            IsBlocked,
         ),
     ];
     for (name, change, expected) in rows {

@@ -65,6 +65,8 @@ pub enum OrderRefusal {
     NoMajority,
     #[error("this node is new, has no primary, and still lacks the writes of a peer")]
     Joining,
+    #[error("there are two Raft groups, and only the other one accepts writes: see the finding group-blocked")]
+    SecondGroup,
     #[error(transparent)]
     NotJoined(#[from] StalledJoin),
 }
@@ -198,7 +200,9 @@ impl OrderedWrites {
             WriteRoute::Wait | WriteRoute::Refuse => {
                 self.health.check_join()?;
                 self.health.check_takes_ops()?;
+                let is_blocked = || self.group().is_some_and(|group| group.views().borrow().is_blocked);
                 match route {
+                    WriteRoute::Refuse if is_blocked() => Err(OrderRefusal::SecondGroup),
                     WriteRoute::Refuse if needs_majority => Err(OrderRefusal::NoMajority),
                     WriteRoute::Refuse => Err(OrderRefusal::Joining),
                     _ => Ok(None),

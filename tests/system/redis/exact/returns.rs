@@ -5,7 +5,7 @@ use std::fs;
 use serde_json::json;
 
 use super::testbed::Testbed;
-use super::{EXACT, FIVE, THREE};
+use super::{EXACT, FIVE, ORDERED, THREE};
 
 const LOST: [u32; 2] = [1, 2];
 const RECOVERED: [u32; 3] = [0, 3, 4];
@@ -17,8 +17,8 @@ fn configure(bed: &mut Testbed, list: &[u32], removed: &[u32]) {
 }
 
 /// Returns a cluster that has lost two of three hosts, and has formed a new group. The last id is 6.
-async fn recovered() -> Option<Testbed> {
-    let mut bed = Testbed::start(&THREE, &EXACT).await?;
+async fn recovered(settings: &[(&'static str, &'static str)]) -> Option<Testbed> {
+    let mut bed = Testbed::start(&THREE, settings).await?;
     assert_eq!(bed.client(0).call("INCRBY id 5"), 5);
     bed.kill(&THREE);
     configure(&mut bed, &RECOVERED, &LOST);
@@ -39,7 +39,7 @@ async fn assert_one_group(bed: &Testbed, next_id: u32) {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs root"]
 async fn superseded_group_joins_its_successor() {
-    let Some(mut bed) = recovered().await else { return };
+    let Some(mut bed) = recovered(&EXACT).await else { return };
     configure(&mut bed, &FIVE, &[]);
     bed.roll(&RECOVERED).await;
     bed.run(&LOST).await;
@@ -51,7 +51,7 @@ async fn superseded_group_joins_its_successor() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs root"]
 async fn writes_of_a_superseded_group_merge_and_are_reported() {
-    let Some(mut bed) = recovered().await else { return };
+    let Some(mut bed) = recovered(&EXACT).await else { return };
     bed.kill(&RECOVERED);
     configure(&mut bed, &THREE, &[]);
     bed.run(&LOST).await;
@@ -68,7 +68,17 @@ async fn writes_of_a_superseded_group_merge_and_are_reported() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs root"]
 async fn group_that_is_not_superseded_waits_for_the_operator() {
-    let Some(mut bed) = recovered().await else { return };
+    dissolve_blocked_group(&EXACT).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs root"]
+async fn blocked_group_rejects_writes_even_if_no_quorum_is_required() {
+    dissolve_blocked_group(&[ORDERED]).await;
+}
+
+async fn dissolve_blocked_group(settings: &[(&'static str, &'static str)]) {
+    let Some(mut bed) = recovered(settings).await else { return };
     // Only node 0 could tell which group is the later one.
     bed.stop(0).await;
     configure(&mut bed, &[1, 2, 3, 4], &[0]);
@@ -76,7 +86,7 @@ async fn group_that_is_not_superseded_waits_for_the_operator() {
     bed.primary_among(&[3, 4]).await;
     bed.run(&LOST).await;
     for id in LOST {
-        bed.client(id).expect_error("INCR id", "NOREPLICAS");
+        bed.client(id).expect_error("INCR id", "NOREPLICAS there are two Raft groups");
         bed.until_strictly_ready(id).await;
     }
     assert_eq!(bed.client(3).call("INCR id"), 7);
