@@ -3,7 +3,7 @@
 //!
 //! Each read that takes longer than usual adds its time to a *delay*, and each quick read subtracts a little. Reads count as slow
 //! from the moment when the delay reaches its limit, until ten seconds after it last did. Only a later read can end that state, so
-//! an idle node stays in it.
+//! an idle node stays in it. A read that hangs adds no time until it ends, so the state also lasts while a wait for the disk hangs.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed};
@@ -23,6 +23,8 @@ const MAX_ADDED_MICROS: u64 = 1_000;
 const TAKEN_OFF_MICROS: u64 = 25;
 const MAX_DELAY_MICROS: u64 = 8 * MAX_ADDED_MICROS;
 const SLOW_FOR: Duration = Duration::from_secs(10);
+/// A wait for the disk that has lasted longer than this counts as hanging.
+const HANGS_AFTER: Duration = Duration::from_millis(100);
 
 /// The maximum number of slow reads that clients may have in flight. Each kind of background work gets the same number, so that it
 /// keeps up with the clients.
@@ -116,7 +118,8 @@ impl ReadSpeed {
             *self.last_delayed.lock() = began + took;
             self.is_slow.store(true, Relaxed);
         } else if self.is_slow() && began > *self.last_delayed.lock() + SLOW_FOR {
-            self.is_slow.store(self.is_assumed_slow.load(Relaxed), Relaxed);
+            let hangs = self.waits.longest_at(began).is_some_and(|waited| waited > HANGS_AFTER);
+            self.is_slow.store(hangs || self.is_assumed_slow.load(Relaxed), Relaxed);
         }
     }
 }
@@ -152,6 +155,15 @@ mod tests {
             }
             assert_eq!(speed.is_slow(), is_slow, "{quick_reads} quick reads for each slow one");
         }
+    }
+
+    #[test]
+    fn reads_stay_slow_while_another_read_hangs() {
+        let speed = ReadSpeed::new(Arc::default());
+        let later = || Instant::now() + 2 * SLOW_FOR;
+        read_times(&speed, 8, Instant::now(), MILLISECOND);
+        assert!(speed.read(Duration::MAX, || read_times(&speed, 1, later(), Duration::ZERO)));
+        assert!(!read_times(&speed, 1, later(), Duration::ZERO));
     }
 
     #[test]

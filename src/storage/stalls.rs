@@ -73,7 +73,12 @@ impl DiskWaits {
     }
 
     fn stall_at(&self, now: Instant) -> Option<Duration> {
-        self.starts.lock().iter().map(|start| now - *start).max().filter(|waited| *waited > MAX_DISK_WAIT)
+        self.longest_at(now).filter(|waited| *waited > MAX_DISK_WAIT)
+    }
+
+    /// Returns how long the oldest wait in progress has lasted.
+    pub(crate) fn longest_at(&self, now: Instant) -> Option<Duration> {
+        self.starts.lock().iter().map(|start| now - *start).max()
     }
 }
 
