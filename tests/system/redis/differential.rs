@@ -268,8 +268,8 @@ async fn info_has_the_names_and_the_counts_of_redis() {
         (info(&mut client, "INFO all"), clients(&mut client, "CLIENT INFO").remove(0))
     });
     let own_names = Vec::from_iter(ours.keys().filter(|name| !theirs.contains_key(*name)).cloned()).join(" ");
-    let expected = "causeway_boot causeway_cluster causeway_complete_ms causeway_databases causeway_node causeway_peers causeway_state \
-        causeway_sync causeway_version server_name";
+    let expected = "causeway_available causeway_boot causeway_cluster causeway_complete_ms causeway_databases causeway_node \
+        causeway_peers causeway_state causeway_sync causeway_version server_name";
     assert_eq!(own_names, expected);
     let counts = "keyspace_hits keyspace_misses total_commands_processed total_error_replies total_net_input_bytes db0";
     for name in counts.split(' ') {

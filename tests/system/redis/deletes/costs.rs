@@ -12,9 +12,10 @@ const WALK_BYTES: usize = 200 * MANY;
 /// A node may read the deleted elements a few times to free their space, but not in each round.
 const MAX_READ_BYTES: usize = 10 * WALK_BYTES;
 
-/// Returns more names than the cache holds.
+/// Returns more names than the cache holds. They are the same at each call, and too random for the tables' compression.
 fn long_names() -> impl Iterator<Item = String> {
-    (0..MANY).map(|number| format!("{number:05}").repeat(20))
+    let mut random = fastrand::Rng::with_seed(0);
+    (0..MANY).map(move |number| format!("{number:05}{}", String::from_iter((0..95).map(|_| random.alphanumeric()))))
 }
 
 /// Moves all records of a node into tables, and waits until the measure sees a walk over the last of them.
