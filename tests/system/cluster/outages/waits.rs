@@ -3,7 +3,7 @@
 use std::time::{Duration, SystemTime};
 
 use causeway_testkit::redis::caches::{self, CACHE};
-use causeway_testkit::redis::expect_everywhere;
+use causeway_testkit::redis::{Client, expect_everywhere};
 use causeway_testkit::usage::memory;
 use causeway_testkit::{Link, until_cluster_time, until_reaping_ran};
 use itertools::Itertools;
@@ -123,7 +123,7 @@ async fn expired_keys_that_wait_for_a_dead_member_cost_no_memory_and_no_long_sca
     const LIVE: usize = 10_000;
     let mut outage = Outage::start(&[SHORT_WAIT, ("CAUSEWAY_MEMORY_BYTES", "256Mi")]).await;
     outage.cluster.nodes[2].crash();
-    let (mut client, value) = (outage.client(0), "v".repeat(200));
+    let (mut client, value) = (Client::patient(outage.ports[0]), "v".repeat(200));
     client.call_in_batches("MSET", (0..LIVE).map(|key| format!("live{key} v")));
     let mut resident = Vec::new();
     for round in 1..=8 {

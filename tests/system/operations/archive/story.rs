@@ -11,7 +11,7 @@ use std::time::Duration;
 use causeway_testkit::pages::lines_to_type;
 use causeway_testkit::redis::ordered::until_primary_among;
 use causeway_testkit::redis::{Client, LAYOUT, cluster, fill};
-use causeway_testkit::{Cluster, Random, Run, RunningCommand, WORK_TIMEOUT, causeway, until};
+use causeway_testkit::{Cluster, Random, Run, RunningCommand, causeway, until};
 use serde_json::Value;
 use tempfile::TempDir;
 
@@ -79,7 +79,7 @@ async fn documented_commands_undo_a_flush_under_load() {
         let running = Arc::downgrade(&running);
         thread::spawn(move || change_keys(ports[node], node, &running))
     });
-    Client::try_connect_to(([127, 0, 0, 1], ports[1]).into(), WORK_TIMEOUT).unwrap().call("FLUSHALL");
+    Client::patient(ports[1]).call("FLUSHALL");
     let listing =
         until(async || Some(run(list).printed()).filter(|text| text.contains("FIRST DOT")), async || agent.notes())
             .await;

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use causeway_testkit::redis::copy::{add_entries, copy_with, end_following, follow, until_following, url};
 use causeway_testkit::redis::{Client, RealRedis, RedisNode, assert_same_contents, contents_of, describe_stream, fill};
-use causeway_testkit::{Link, Random, RunningCommand, WORK_TIMEOUT, free_port, scaled, until};
+use causeway_testkit::{Link, Random, RunningCommand, free_port, scaled, until};
 
 use super::{DEBUG, END, MOVING, layout_cluster};
 
@@ -82,7 +82,7 @@ async fn move_under_load(from: u16, written: u16, to: u16, keys: usize) {
 
 /// Redis' digest covers all values, and which keys have an expiry.
 fn digest(server: &RealRedis) -> serde_json::Value {
-    let mut client = Client::try_connect_to(([127, 0, 0, 1], server.port).into(), WORK_TIMEOUT).unwrap();
+    let mut client = Client::patient(server.port);
     // A scan removes the expired keys that it meets.
     client
         .script("local cursor = '0' repeat cursor = redis.call('SCAN', cursor, 'COUNT', 1000)[1] until cursor == '0'");

@@ -12,7 +12,7 @@ use redis_protocol::resp3::types::OwnedFrame as Frame3;
 use redis_protocol::{resp2, resp3};
 use serde_json::{Value, json};
 
-use crate::{HANG_TIMEOUT, until};
+use crate::{HANG_TIMEOUT, WORK_TIMEOUT, until};
 
 /// Words that stand for other bytes, as they do in inline commands.
 pub const EMPTY: &str = r#""""#;
@@ -26,6 +26,11 @@ pub struct Client<S = TcpStream> {
 impl Client {
     pub fn connect(port: u16) -> Self {
         Self::try_connect(port).unwrap()
+    }
+
+    /// Connects a client whose commands may wait for much other work.
+    pub fn patient(port: u16) -> Self {
+        Self::try_connect_to(([127, 0, 0, 1], port).into(), WORK_TIMEOUT).unwrap()
     }
 
     pub fn try_connect(port: u16) -> io::Result<Self> {

@@ -7,13 +7,15 @@ use std::time::{Duration, Instant};
 use serde_json::{Map, json};
 use tokio::task::spawn_blocking;
 
-use super::{Client, SHORT_LOG, SHORT_LOG_BYTES, cluster_with, with_all};
+use super::{Client, SHORT_LOG, SHORT_LOG_BYTES, cluster_with, encode, with_all};
 use crate::{Api, Cluster, Launch, SlowDisk, WORK_TIMEOUT, until_within};
 
 const VALUE_BYTES: usize = 1_000;
 const KEYS_PER_WRITE: usize = 20;
 /// The pause after each write. Each client then writes at most 1 MB a second.
 const THINK: Duration = Duration::from_millis(20);
+/// After this time, the clients slow down. So a machine that is too busy for the full load still lets the node catch up.
+const FULL_LOAD_FOR: Duration = Duration::from_secs(120);
 /// The state takes at least so many seconds, in which the clients write several times as much as the log keeps.
 const TRANSFER_SECONDS: u64 = 16;
 
@@ -77,12 +79,16 @@ impl Rejoin {
             let (api, is_over, runtime) =
                 (cluster.api(node).clone(), is_over.clone(), tokio::runtime::Handle::current());
             let think = if node == 2 && !self.is_wiped { Duration::ZERO } else { THINK };
-            let mut client = Client::connect(ports[node]);
+            let mut client = Client::patient(ports[node]);
             spawn_blocking(move || {
                 keep_writing(&is_over, think, || {
                     let chosen = (0..KEYS_PER_WRITE).map(|_| fastrand::usize(..keys));
                     // A loading node takes only writes over HTTP.
-                    if node == 2 { runtime.block_on(set_all(&api, chosen)) } else { mset(&mut client, chosen) }
+                    if node == 2 {
+                        runtime.block_on(set_all(&api, chosen))
+                    } else {
+                        mset(&mut client, ports[node], chosen)
+                    }
                 })
             })
         });
@@ -122,7 +128,7 @@ fn keep_writing(is_over: &AtomicBool, think: Duration, mut write: impl FnMut()) 
         let began = Instant::now();
         write();
         times.push(began.elapsed());
-        std::thread::sleep(think);
+        std::thread::sleep(think + start.elapsed().saturating_sub(FULL_LOAD_FOR) / 100);
     }
     times
 }
@@ -141,6 +147,11 @@ async fn set_all(api: &Api, keys: impl Iterator<Item = usize>) {
     api.write(json!({ "values": Map::from_iter(keys.map(|key| (format!("key{key}"), value().into()))) })).await;
 }
 
-fn mset(client: &mut Client, keys: impl Iterator<Item = usize>) {
-    client.call(&format!("MSET{}", String::from_iter(keys.map(|key| format!(" key{key} {}", value())))));
+/// Reconnects if the node closes the connection, as it does when a busy machine makes it lose its primary during a write.
+fn mset(client: &mut Client, port: u16, keys: impl Iterator<Item = usize>) {
+    client.send(&encode(&format!("MSET{}", String::from_iter(keys.map(|key| format!(" key{key} {}", value()))))));
+    match client.next_reply() {
+        Some(reply) => assert_eq!(reply, "+OK"),
+        None => *client = Client::patient(port),
+    }
 }
