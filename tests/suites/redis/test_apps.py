@@ -26,6 +26,8 @@ FOREIGN_PAYLOADS = ["migration/migrate", "migration/restore"]
 # A driver ends each scenario after 60 s, by SIGALRM. With 10,000 writes one by one, that would test the speed of the
 # machine. The timeout of `check` still ends a scenario that hangs.
 WITHOUT_ALARM = {"laravel/many_due_jobs"}
+# The ports for a driver's own servers. Another test's connection could take an ephemeral port before the server does.
+DRIVER_PORTS = "19900-19999"
 
 
 def all_scenarios() -> list[str]:
@@ -48,7 +50,7 @@ def check(scenario: str, port: int) -> None:
     if scenario in WITHOUT_ALARM:
         command = ["env", "--block-signal=ALRM", *command]
     # The colon adds the system's gems. Those have Sidekiq 6, which test_ordered.py uses.
-    environment = os.environ | {"GEM_PATH": os.environ["CAUSEWAY_TEST_SIDEKIQ_7"] + ":"}
+    environment = os.environ | {"GEM_PATH": os.environ["CAUSEWAY_TEST_SIDEKIQ_7"] + ":", "KIT_PORTS": DRIVER_PORTS}
     with running(command, env=environment, stdout=subprocess.PIPE) as process:
         output, _ = process.communicate(timeout=TIMEOUT_SECONDS)
     assert (process.returncode, output.split()) == (0, ["ok", name]), output
