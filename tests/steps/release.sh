@@ -7,7 +7,7 @@
 # they compute, so the other steps run beside them.
 #
 # `pods` and `redis` come first, while the other series mostly compiles: their programs have timeouts that a crowded machine exceeds,
-# and they don't need the tests' build. `install` has a low priority, so it takes the time that the other steps leave.
+# and they don't run the Rust tests. `install` has a low priority, so it takes the time that the other steps leave.
 release_steps=(
   tools 'build docs client planted small_models benches upgrade openapi moves static cliffs deletes caches&'
   binary 'install&' pods redis licences kubernetes images artefacts metrics generated console readme compose swarm dockerfile
