@@ -50,6 +50,8 @@ async fn any_key_can_be_the_random_key() {
     assert!(client.call("SELECT 1; SET other 1; SELECT 0; RANDOMKEY").is_null());
     client.call("MSET k 1 kü 1 küü 1");
     assert_eq!(draw(&mut client, "RANDOMKEY", 100).into_iter().sorted().dedup().join(" "), "k kü küü");
+    // The three keys above would attract two thirds of the draws. Without them, the check fails less than once in a billion runs.
+    client.call("SELECT 2");
     client.call_in_batches("MSET", (0..10_000).map(|number| format!("key:{number:04} 1")));
     let drawn = draw(&mut client, "RANDOMKEY", 300);
     assert_eq!(drawn.iter().filter_map(|key| key.strip_prefix("key:")?.chars().next()).unique().count(), 10);
