@@ -160,10 +160,12 @@ mod tests {
     #[test]
     fn reads_stay_slow_while_another_read_hangs() {
         let speed = ReadSpeed::new(Arc::default());
-        let later = || Instant::now() + 2 * SLOW_FOR;
-        read_times(&speed, 8, Instant::now(), MILLISECOND);
-        assert!(speed.read(Duration::MAX, || read_times(&speed, 1, later(), Duration::ZERO)));
-        assert!(!read_times(&speed, 1, later(), Duration::ZERO));
+        let before = Instant::now();
+        read_times(&speed, 8, before - 2 * SLOW_FOR, MILLISECOND);
+        speed.read(Duration::MAX, || {
+            assert!(read_times(&speed, 1, Instant::now() + HANGS_AFTER + MILLISECOND, Duration::ZERO));
+            assert!(!read_times(&speed, 1, before + HANGS_AFTER, Duration::ZERO));
+        });
     }
 
     #[test]
