@@ -15,7 +15,7 @@ pub(crate) const OUTLIVED: &str =
 pub(crate) fn raft_failure(error: &str) -> String {
     format!(
         "Raft has stopped, and this node does not vote: restart it. If Raft stops again, and the others have a primary, stop this \
-         node, move the file 'group' out of its data directory, and start it. The error was: {error}"
+         node, rename the file 'group' in its data directory to 'group.removed', and start it. The error was: {error}"
     )
 }
 
@@ -29,8 +29,8 @@ pub(crate) fn rivalry(rival: &RivalGroup) -> String {
     }
     format!(
         "there are two Raft groups, and this node's group accepts no writes while the group of the nodes {nodes} exists. Dissolve one \
-         of them, usually that of the hosts that have returned: stop its nodes, move the file 'group' out of their data directories, \
-         and start them"
+         of them, usually that of the hosts that have returned: stop its nodes, rename the file 'group' in their data directories to \
+         'group.removed', and start them"
     )
 }
 

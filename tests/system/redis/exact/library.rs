@@ -20,7 +20,7 @@ fn last_entry(record: &JournalRecord) -> GroupEntryId {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs root"]
 async fn journal_that_raft_refuses_stays_and_its_node_serves_the_rest() {
-    const ADVICE: &str = "move the file 'group' out of its data directory";
+    const ADVICE: &str = "rename the file 'group' in its data directory to 'group.removed'";
     let Some(mut bed) = Testbed::start(&THREE, &EXACT).await else { return };
     assert_eq!(bed.client(0).call("INCR id"), 1);
     bed.stop(0).await;
@@ -44,7 +44,7 @@ async fn journal_that_raft_refuses_stays_and_its_node_serves_the_rest() {
     assert_eq!(bed.client(1).call("INCR id"), 2);
 
     bed.stop(0).await;
-    fs::remove_file(&path).unwrap();
+    fs::rename(&path, path.with_file_name("group.removed")).unwrap();
     bed.run(&[0]).await;
     bed.settle().await;
     assert_eq!(bed.client(0).call("INCR id"), 3);

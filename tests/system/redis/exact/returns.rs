@@ -90,7 +90,7 @@ async fn dissolve_blocked_group(settings: &[(&'static str, &'static str)]) {
         bed.until_strictly_ready(id).await;
     }
     assert_eq!(bed.client(3).call("INCR id"), 7);
-    bed.api(3).until_finding_says("group-blocked", "move the file 'group'").await;
+    bed.api(3).until_finding_says("group-blocked", "to 'group.removed'").await;
 
     bed.kill(&LOST);
     for id in LOST {
