@@ -57,6 +57,10 @@ impl ConsensusGroup {
     }
 }
 
+fn is_blocked_by(rival: Option<&RivalGroup>) -> bool {
+    rival.is_some_and(|rival| rival.blocks_this_node)
+}
+
 struct GroupDriver<'a> {
     group: &'a ConsensusGroup,
     lifecycle: MemberLifecycle<'a>,
@@ -112,7 +116,7 @@ impl GroupDriver<'_> {
             is_joining: host.is_joining,
             is_removed,
             refuses_ops: host.refuses_ops,
-            is_blocked: rival.as_ref().is_some_and(|rival| rival.blocks_this_node),
+            is_blocked: is_blocked_by(rival.as_ref()),
             side: self.side_state,
         };
         reports.own.group_state = self.group_state.update(counted, condition, &reports);
@@ -197,7 +201,7 @@ impl GroupDriver<'_> {
             GroupStatus { group_state, primary, obstacle, warnings: diagnosis::warnings(reports), ..member.group };
         let views = &self.group.context.view;
         let old = views.borrow().clone();
-        let is_blocked = rival.is_some_and(|rival| rival.blocks_this_node);
+        let is_blocked = is_blocked_by(rival);
         let new = GroupView { route, status, is_ready: old.is_ready || is_ready, is_unavailable, is_blocked };
         if new != old {
             log_changes(&old.status, &new.status);
