@@ -92,16 +92,22 @@ fn lacks_ops(view: &View, writes: &EntryWrites) -> bool {
     writes.last_op.is_some_and(|last| !view.is_visible(last))
 }
 
-/// Applies entries that may be uncommitted: those of a group that [can never have a quorum again](crate::rules::forming), or those
-/// that this node must [recover](crate::recovery). Stops at the first entry that does not fit the store: either the store lacks
-/// the entry's dependencies, or the store has ops of the group that are neither in the entry nor among its dependencies.
+/// Applies an entry that may be uncommitted. Returns `false` if the store lacks the entry's dependencies, or the entry is damaged.
+pub(crate) async fn apply_without_primary(context: &GroupContext, entry: GroupEntry) -> bool {
+    let has_dependencies = entry.writes().is_none_or(|writes| context.replica_view().includes(&writes.vector));
+    has_dependencies && deliver(context, &[entry], false, |_| {}).await.is_ok()
+}
+
+/// Applies the unapplied entries of a group that [can never have a quorum again](crate::rules::forming). Stops at the first entry
+/// that can't be applied, or that a later primary has replaced: the store then has ops of the group that are neither in the entry nor
+/// among its dependencies.
 pub(crate) async fn apply_rest(context: &GroupContext, entries: Vec<GroupEntry>) {
     for entry in entries {
         let view = context.replica_view();
         let Some(writes) = entry.writes().filter(|writes| !view.includes(&writes.vector_after())) else { continue };
         let of_group = view.vector.entries_of(NodeId::GROUP).collect();
-        let continues = view.includes(&writes.vector) && view.ancestry.includes(&writes.vector_after(), &of_group);
-        if !continues || deliver(context, &[entry], false, |_| {}).await.is_err() {
+        let continues = view.ancestry.includes(&writes.vector_after(), &of_group);
+        if !continues || !apply_without_primary(context, entry).await {
             return;
         }
     }

@@ -3,6 +3,9 @@
 //!
 //! The journal has the entries with these ops, but does not say which of them are committed. So the node first waits for a primary,
 //! whose log decides. It applies the entries by itself only if it is partitioned, or is about to delete its journal.
+//!
+//! It then applies them even if its store has received concurrent ops of a group. Those can be from a later term, which has replaced
+//! the entries. But they can also be from a [second group](crate::rules::rivalry), which proves nothing, and an op does not name its group.
 
 use std::sync::Arc;
 
@@ -13,7 +16,7 @@ use tokio::task::JoinSet;
 
 use crate::context::GroupContext;
 use crate::host::GroupHost;
-use crate::machine::apply_rest;
+use crate::machine::apply_without_primary;
 use crate::options::GroupOptions;
 
 pub(crate) struct JournalRecovery {
@@ -50,7 +53,11 @@ impl JournalRecovery {
         tracing::warn!("recovering the last ordered writes from this node's journal, without a primary");
         let (context, entries) = (self.context.clone(), std::mem::take(&mut self.entries));
         self.applying.spawn(async move {
-            apply_rest(&context, entries).await;
+            for entry in entries {
+                if !apply_without_primary(&context, entry).await {
+                    break;
+                }
+            }
             context.is_recovering.send_replace(false);
         });
     }
