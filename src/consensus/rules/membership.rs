@@ -11,8 +11,8 @@
 //!    voter remains, the restart of one more voter could cost the group its quorum.
 //! 4. A learner is dropped if it is dead, or if no node lists it.
 //! 5. If the settings require no quorum, and one of only two voters is stopping, that voter first becomes a learner. The other voter
-//!    is then a quorum by itself, and accepts writes without a pause. When the learner has returned and is fit, rule 3 makes it a
-//!    voter again.
+//!    is then a quorum by itself, and accepts writes without a pause. When the learner has returned and is fit, it becomes a voter
+//!    again, even if it returns with a new list that rule 3 can't apply yet.
 //!
 //! ```text
 //! voters 0 1 2    lists: 0 has 01234, 1 and 2 have 012    nothing changes
@@ -182,15 +182,25 @@ impl Membership<'_> {
     }
 
     /// Returns the nodes that should be the voters. These are this node's configured nodes, once a majority of the voters and all
-    /// nodes to be added have the same list (rule 3 in the module's comment). Until then, they are the current voters.
+    /// nodes to be added have the same list (rule 3 in the module's comment). Until then, they are the current voters, and
+    /// the learners of a sole voter (rule 5).
     pub(crate) fn goal(&self) -> Vec<NodeId> {
         let present = self.voter_nodes();
         let has_list =
             |node: &NodeId| self.candidates().any(|it| it.voter.node == *node && it.list == self.reports.own.list);
         match self.wanted_list().filter(|list| self.reports.own.list.as_deref() == Some(list)) {
             Some(list) if list.iter().all(|node| present.contains(node) || has_list(node)) => list.to_vec(),
-            _ => present,
+            _ => present.into_iter().chain(self.learners_of_sole_voter()).collect(),
         }
+    }
+
+    /// If the group has only one voter, returns the learners that list and reach it, and that it lists and reaches.
+    fn learners_of_sole_voter(&self) -> Vec<NodeId> {
+        let [voter] = self.voters() else { return Vec::new() };
+        let reaches =
+            |from: VoterId, to: VoterId| self.reports.report_of(from).is_some_and(|it| it.reached.contains(&to.node));
+        let in_contact = self.learners().filter(|learner| reaches(*learner, *voter) && reaches(*voter, *learner));
+        in_contact.map(|learner| learner.node).collect()
     }
 
     /// Whether a learner may become a voter. If the group has only one voter, the learner must also be healthy enough to be a

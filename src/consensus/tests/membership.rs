@@ -69,6 +69,13 @@ fn one_of_two_voters_is_a_learner_while_it_is_stopped() {
         ("the learner is away", |s| pair(s, &[0]).unreachable = vec![1], None),
         ("it catches up", |s| _ = unfit(pair(s, &[0]), &[1]), None),
         ("it has caught up", |s| _ = pair(s, &[0]), voters(&[0, 1])),
+        ("it lists a new node", |s| _ = pair(s, &[0]).list(&[1], &[0, 1, 2]), voters(&[0, 1])),
+        (
+            "both list an absent node",
+            |s| pair(s, &[0]).list(&[0, 1], &[0, 1, 2]).unreachable = vec![2],
+            voters(&[0, 1]),
+        ),
+        ("it has dropped the voter", |s| pair(s, &[0]).list(&[1], &[1, 2]).nodes[1].reached = ids(&[2]), None),
     ];
     for (name, change, expected) in rows {
         assert_eq!(Scene::with(change).judge_members(|members| members.next_change()), *expected, "{name}");

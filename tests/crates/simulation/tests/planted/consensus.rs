@@ -139,10 +139,18 @@ const POWER_CUT_BUGS: &[Bug] = &[
     bug("retired-journal-not-recovered", RECOVERY).replace("«journal::decode(file).ok()»", "None"),
 ];
 
-const SUPERSEDED_BUGS: &[Bug] =
-    &[bug("superseded-group-goes-on", RIVALRY).replace("«rival.lives() && own.yields_to(rival)»", "false")];
+const SUPERSEDED_BUGS: &[Bug] = &[
+    bug("superseded-group-goes-on", RIVALRY).replace("«rival.lives() && own.yields_to(rival)»", "false"),
+    bug("learner-of-a-sole-voter-is-not-promoted", MEMBERSHIP).replace("«self.learners_of_sole_voter()»", "Vec::new()"),
+];
 
-const RIVALS_BUGS: &[Bug] = &[bug("both-rivals-write", RIVALRY).replace("«rival.is_active() || wins_tie»", "false")];
+const RIVALS_BUGS: &[Bug] = &[
+    bug("both-rivals-write", RIVALRY).replace("«rival.is_active() || wins_tie»", "false"),
+    bug("ops-of-a-rival-prevent-the-recovery", RECOVERY).replace(
+        "!«apply_without_primary(&context, entry).await»",
+        "{ crate::machine::apply_rest(&context, vec![entry]).await; true }",
+    ),
+];
 
 const UNDONE_BUGS: &[Bug] =
     &[bug("removed-node-drops-its-tail", LIFECYCLE).replace("..«last_state» }", "without_group(last_state.own)")];
