@@ -13,6 +13,7 @@ mod hour;
 mod offline;
 mod ordered;
 mod partitions;
+mod pushes;
 mod readme;
 mod sites;
 mod soak;
