@@ -34,9 +34,11 @@ step_build() {
 }
 
 # The README's command, as users run it. The step `static` of a release runs the same tests at their full size.
+# The summary repeats the first panics, because a CI service may keep only the end of the output.
 step_test() {
   unset CAUSEWAY_TEST_FULL_SIZE
-  timeout --verbose 1200 cargo test --locked
+  timeout --verbose 1200 cargo test --locked 2>&1 | tee "$scratch/output" ||
+    { grep --after-context 10 'panicked at' "$scratch/output" | head -n 30 >"$results/panics" && false; }
 }
 
 # The tests of stale reads, fairness, memory and damage, at nodes that use their read pool; and the tests with reads that hang.
