@@ -159,9 +159,9 @@ step_generated() {
   timeout --verbose 600 "$directory/run" "${urls[@]}"
 }
 
-# Libraries, web applications and tools for Redis. The step `many_jobs` has ten times the jobs and faults.
-step_redis() {
-  local kits=$shared/redis kit program selected=test_tools.py left_out=
+# Libraries, web applications and tools for Redis. The soak has ten times the jobs and faults.
+step_redis() { # step_redis [TESTS...]
+  local kits=$shared/redis kit program selected=(test_tools.py) left_out=
   export CAUSEWAY_TEST_KITS=$scratch/kits CAUSEWAY_TEST_PERCENT=${CAUSEWAY_TEST_PERCENT:-10}
   need_static_binary
   PATH=$PATH:$(tests/tools/valkey)
@@ -186,12 +186,12 @@ step_redis() {
       # The names of a program's tests contain the first word of its own name.
       command -v "${program%=*}" >/dev/null || left_out+=" and not ${program%%[-=]*}"
     done
-    selected=.
+    selected=("${@:-.}")
   else
     leave_out "libraries and programs that use Redis, whose kits and drivers are not in $kits"
   fi
   need_python_client
-  CAUSEWAY_BINARY=$binary check_python tests/suites/redis "$selected" -k "${left_out# and }"
+  CAUSEWAY_BINARY=$binary check_python tests/suites/redis "${selected[@]}" -k "${left_out# and }"
 }
 
 # Runs every benchmark briefly. The benchmarks check each answer.

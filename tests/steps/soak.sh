@@ -1,9 +1,20 @@
 # shellcheck shell=bash disable=SC2034,SC2154
 # The tests of endurance: hours, gigabytes and millions of schedules. The steps of a release cross the same thresholds with less.
 
+# Each step takes less than an hour on two cores, once its programs are built.
 soak_steps=(
-  tools build processes simulation consensus endurance models many_schedules many_groups many_jobs many_readmes classic_builder
-  install_from_git hour two_hours
+  tools build processes simulation consensus models many_schedules many_short_schedules many_groups many_links many_returns
+  large_deletes large_queues storms ordered_faults migrations endurance many_jobs many_failovers many_readmes classic_builder
+  install_from_git hour churn
+)
+
+# The tests of endurance that have their own step. The step `endurance` takes all others.
+declare -A endurance_of=(
+  [large_deletes]='test(/^redis::deletes::capped::/)'
+  [large_queues]='test(/^redis::deletes::(queues|streams)::/)'
+  [storms]='test(/^redis::(cliffs|caches)::/)'
+  [ordered_faults]='test(/^redis::exact::/)'
+  [migrations]='test(/^redis::copy::/)'
 )
 
 # The ignored tests of `static` without the long ones, at nodes that check their debug assertions.
@@ -32,9 +43,35 @@ step_consensus() {
   for kind in links power-cuts superseded rivals undone; do simulate_consensus run 1000 --kind "$kind"; done
 }
 
-step_endurance() {
+step_large_deletes() {
+  run_capped "$endurance & ${endurance_of[large_deletes]}"
+}
+
+step_large_queues() {
+  run_endurance "${endurance_of[large_queues]}" --test-threads 2
+}
+
+step_storms() {
   PATH=$PATH:$(tests/tools/valkey)
-  run_capped "$endurance"
+  run_capped "$endurance & ${endurance_of[storms]}"
+}
+
+step_ordered_faults() {
+  run_endurance "${endurance_of[ordered_faults]}"
+}
+
+step_migrations() {
+  run_endurance "${endurance_of[migrations]}"
+}
+
+step_endurance() {
+  run_endurance "not ($(IFS='|' && echo "${endurance_of[*]}"))" --test-threads 2
+}
+
+run_endurance() { # run_endurance FILTER [OPTION...]
+  need_static_binary
+  PATH=$PATH:$(tests/tools/valkey)
+  run_ignored "$endurance & $1" --success-output final "${@:2}"
 }
 
 need_optimized_simulators() {
@@ -53,16 +90,40 @@ step_many_schedules() {
   simulate run 15000 --extended
   simulate run 10000 --first 15000 --messages
   simulate run 10000 --first 15000 --caches
+}
+
+step_many_short_schedules() {
+  need_optimized_simulators
   for mode in types hyperloglogs streams invalidations mixed; do simulate run 500000 "--$mode"; done
 }
 
 step_many_groups() {
+  simulate_many_groups 50000 faults power-cuts
+}
+
+step_many_links() {
+  simulate_many_groups 50000 links
+}
+
+step_many_returns() {
+  simulate_many_groups 30000 superseded rivals undone
+}
+
+simulate_many_groups() { # simulate_many_groups SCHEDULES KIND...
   need_optimized_simulators
-  for kind in faults links power-cuts superseded; do simulator_seconds=86400 simulate_consensus run 100000 --kind "$kind" --threads "$(nproc)"; done
+  for kind in "${@:2}"; do simulate_consensus run "$1" --kind "$kind" --threads "$(nproc)"; done
 }
 
 step_many_jobs() {
-  python_test_seconds=3600 CAUSEWAY_TEST_PERCENT=${CAUSEWAY_TEST_PERCENT:-100} step_redis
+  run_redis_at_full_size test_ordered.py
+}
+
+step_many_failovers() {
+  run_redis_at_full_size test_ordered_faults.py test_java.py::test_clients_end_at_the_primary
+}
+
+run_redis_at_full_size() { # run_redis_at_full_size TESTS...
+  python_test_seconds=3600 CAUSEWAY_TEST_PERCENT=${CAUSEWAY_TEST_PERCENT:-100} step_redis "$@"
 }
 
 step_many_readmes() {
@@ -87,6 +148,6 @@ step_hour() {
   run_compose 'test(/^deploy::compose::hour::/)' --no-capture
 }
 
-step_two_hours() {
-  CAUSEWAY_TEST_SOAK_SECONDS=7200 run_compose 'test(/^deploy::compose::soak::/)'
+step_churn() {
+  CAUSEWAY_TEST_SOAK_SECONDS=3000 run_compose 'test(/^deploy::compose::soak::/)'
 }

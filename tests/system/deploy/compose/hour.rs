@@ -23,7 +23,8 @@ use self::queues::{ListQueue, StreamQueue};
 use self::site::Site;
 use super::cluster::{ALL, Cluster, assert_never_crashed};
 
-const HOUR_SECONDS: usize = 3_600;
+/// This leaves the rest of an hour for the start and the audits.
+const LOAD_SECONDS: usize = 3_200;
 const LOCAL: u8 = 0;
 const CACHE: u8 = 1;
 const ORDERED: u8 = 2;
@@ -33,7 +34,7 @@ const SMALL_CACHES: (&str, &str) = ("CAUSEWAY_CACHE_BYTES", "64MiB");
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs Docker"]
 async fn applications_lose_nothing_and_resources_stay_flat() {
-    let seconds = scaled(HOUR_SECONDS);
+    let seconds = scaled(LOAD_SECONDS);
     let quarter = Duration::from_secs(seconds as u64) / 4;
     let cluster = Cluster::fresh(&[("CAUSEWAY_REDIS_ORDERED", &ORDERED.to_string()), SMALL_CACHES]);
     let mut seeds = Random::new(Random::seed("compose::hour"));
@@ -72,7 +73,7 @@ async fn applications_lose_nothing_and_resources_stay_flat() {
     }
     let grown = usage::compare(&quarters[1], &quarters[3]);
     // In a shorter run, caches and logs still fill.
-    assert!(grown.is_empty() || seconds < HOUR_SECONDS, "more than a tenth higher in the last quarter: {grown:?}");
+    assert!(grown.is_empty() || seconds < LOAD_SECONDS, "more than a tenth higher in the last quarter: {grown:?}");
 }
 
 /// Returns each application with its database. All sites share it.

@@ -2,7 +2,7 @@
 //! trimmed and states are transferred. The checker judges what clients see, and no node may use more and more
 //! resources.
 //!
-//! `CAUSEWAY_TEST_SOAK_SECONDS` sets the duration: a minute before a release, and two hours in `tests/run soak`.
+//! `CAUSEWAY_TEST_SOAK_SECONDS` sets the duration: a minute before a release, and 50 minutes in `tests/run soak`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
