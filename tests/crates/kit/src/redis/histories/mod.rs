@@ -4,7 +4,8 @@
 //! [`RecordingClient`], or lets [`RandomClients`] work.
 //!
 //! A test can also say which nodes it [disturbs](Histories::disturb). The clients of all others should notice at most a
-//! pause. That has no effect on the check of the histories.
+//! pause. In the histories, a disturbance excuses only one reply: the abort of a transaction that watches a missing key. A primary that
+//! has restarted, or received a state transfer, can't tell whether that key existed meanwhile.
 
 mod busy_script;
 mod random_clients;
@@ -69,6 +70,10 @@ impl Recording {
     fn is_calm(&self, port: u16, since: Tick) -> bool {
         self.calm_since.get(&port).is_none_or(|calm_since| *calm_since < since)
     }
+
+    fn are_all_calm(&self, since: Tick) -> bool {
+        self.calm_since.values().all(|calm_since| *calm_since < since)
+    }
 }
 
 impl Histories {
@@ -80,7 +85,14 @@ impl Histories {
     }
 
     pub fn client(&self, port: u16) -> RecordingClient {
-        RecordingClient { histories: self.clone(), port, connection: None, connected: 0, entry_ids: BTreeMap::new() }
+        RecordingClient {
+            histories: self.clone(),
+            port,
+            connection: None,
+            connected: 0,
+            watched: 0,
+            entry_ids: BTreeMap::new(),
+        }
     }
 
     /// Returns the operations of all histories.
@@ -151,6 +163,8 @@ pub struct RecordingClient {
     port: u16,
     connection: Option<Client>,
     connected: Tick,
+    /// When this client sent its last `WATCH`.
+    watched: Tick,
     /// For each job that a consumer group has given to this client, the id of its entry.
     entry_ids: BTreeMap<u64, String>,
 }
@@ -175,6 +189,7 @@ impl RecordingClient {
     /// Watches the register, and returns the command that sets it next. Returns `None` if the watched value is unknown.
     pub fn watch(&mut self, history: usize, value: u64) -> Option<Command> {
         self.connect()?;
+        self.watched = self.histories.0.lock().tick();
         let replies = self.exchange(&KeyNames::of(history).watch())?;
         let seen = wire::watched_value(&replies);
         if seen.is_none() {
@@ -227,9 +242,12 @@ impl RecordingClient {
         let replies = self.exchange(&request)?;
         let reply = wire::reply(command, &replies, &mut self.entry_ids);
         let mut recording = self.histories.0.lock();
+        let is_excused = matches!((command, reply), (Command::Swap { seen: None, .. }, Reply::Changed(false)))
+            && !recording.are_all_calm(self.watched);
+        let reply = if is_excused { Reply::Refused } else { reply };
         recording.histories[history][index].reply = Some((recording.tick(), reply));
         *recording.acknowledged.entry(self.port).or_default() += usize::from(is_acknowledged(&reply));
-        if !is_acknowledged(&reply) && recording.is_calm(self.port, self.connected) {
+        if !is_acknowledged(&reply) && !is_excused && recording.is_calm(self.port, self.connected) {
             recording.side_effects.refusals.push(self.port);
         }
         Some((index, reply))
