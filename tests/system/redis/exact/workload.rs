@@ -1,5 +1,5 @@
 //! The clients of a testbed: random ones for the ordered database, and at each node a writer for HTTP and one for a local
-//! database. A node that runs on a working disk must accept each write of those two.
+//! database. A node that runs on a working disk must accept each write of those two, unless it was wiped and is still loading.
 
 use std::collections::BTreeMap;
 use std::io::Write;
@@ -48,7 +48,8 @@ const INTERFACES: [Interface; 2] = [Interface::Http, Interface::Redis];
 struct LocalWrites {
     uptimes: Uptimes,
     runtime: Handle,
-    accepted: Mutex<BTreeMap<(u32, Interface), usize>>,
+    /// Counts the accepted writes, and the replies `LOADING`.
+    answered: Mutex<BTreeMap<(u32, Interface), usize>>,
     failures: Mutex<Vec<String>>,
     is_over: AtomicBool,
 }
@@ -58,9 +59,9 @@ impl Workload {
     pub(super) fn start(bed: &Testbed, ids: &[u32], seed: u64) -> Self {
         // Each node has clients, and gets the writes of all.
         let slowdown = ids.len().pow(2) as u32;
-        let (accepted, failures, is_over) = Default::default();
+        let (answered, failures, is_over) = Default::default();
         let local =
-            LocalWrites { uptimes: bed.uptimes.clone(), runtime: Handle::current(), accepted, failures, is_over };
+            LocalWrites { uptimes: bed.uptimes.clone(), runtime: Handle::current(), answered, failures, is_over };
         let local = Arc::new(local);
         let start_writer = |(id, interface): (&u32, Interface)| {
             let (id, local) = (*id, local.clone());
@@ -73,13 +74,13 @@ impl Workload {
 
     /// Waits for more ordered writes at each of these nodes, and for more local ones at each node that is up.
     pub(super) async fn until_progress(&self, ids: &[u32]) {
-        let before = self.local.accepted.lock().clone();
+        let before = self.local.answered.lock().clone();
         self.histories.until_more(PROGRESS, &redis_ports(ids)).await;
         let up = self.local.uptimes.lock().clone();
         for (id, interface) in iproduct!(up.into_keys(), INTERFACES) {
             let has_more = async || {
                 self.assert_local_writes_accepted();
-                (self.local.accepted.lock().get(&(id, interface)) > before.get(&(id, interface))).then_some(())
+                (self.local.answered.lock().get(&(id, interface)) > before.get(&(id, interface))).then_some(())
             };
             until(has_more, async || format!("node {id} takes no local write by {interface:?}")).await;
         }
@@ -142,12 +143,12 @@ impl LocalWrites {
                 Interface::Redis => write_by_redis(id, &mut connection),
             };
             match written {
-                Ok(()) => *self.accepted.lock().entry((id, interface)).or_default() += 1,
-                Err(why) if why.contains("-LOADING") => {}
-                Err(why) if before.is_some() && before == uptime() => {
-                    self.failures.lock().push(format!("{interface:?} at node {id}: {why}"));
+                Err(why) if !why.contains("-LOADING") => {
+                    if before.is_some() && before == uptime() {
+                        self.failures.lock().push(format!("{interface:?} at node {id}: {why}"));
+                    }
                 }
-                Err(_) => {}
+                _ => *self.answered.lock().entry((id, interface)).or_default() += 1,
             }
             thread::sleep(think);
         }
