@@ -11,6 +11,7 @@
 //! Node 0 is a voter of both groups, and reports that it belongs to the new one. Group A is *superseded* by group B if, among the
 //! nodes that are voters of both, at least one reports B and none reports A. A voter of A that is only a learner in B does not
 //! count here: a wiped node becomes a learner of whichever group calls it first, so that does not show which group is newer.
+//! But the learner of a sole voter counts, because it is a voter [except around its restart](super::membership).
 //!
 //! A member that *yields* is suspended: it neither votes nor leads. A group is *active* if it has a primary, or if a majority of its
 //! voters answer and are not suspended. The first row that applies counts:
@@ -66,7 +67,8 @@ impl<'a> ReportedGroup<'a> {
     }
 
     fn has_voter_of(&self, other: &Self) -> bool {
-        self.nodes().any(|node| self.counts_on(node) && other.counts_on(node))
+        let has_sole_voter = matches!(self.voters, [voters] if voters.len() == 1);
+        self.nodes().any(|node| (has_sole_voter || self.counts_on(node)) && other.counts_on(node))
     }
 
     fn counts_on(&self, node: NodeId) -> bool {

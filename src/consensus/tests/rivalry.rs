@@ -39,6 +39,10 @@ fn undecided<'a>(own: u32, suspended: &[usize], scene: &'a mut Scene) -> &'a mut
     seen_by(own, scene).change(suspended, |report| report.is_suspended = true)
 }
 
+fn with_new_voters(nodes: &[u32], scene: &mut Scene) {
+    scene.change(&NEW, |report| report.voters = Some(vec![nodes.iter().copied().map(voter).collect()]));
+}
+
 fn react(rule: &mut RivalryRule, awake: Duration, scene: &Scene) -> Reaction {
     match scene.judge(|reports| rule.update(awake, reports)) {
         None => GoesOn,
@@ -55,6 +59,8 @@ fn at_most_one_of_two_groups_goes_on() {
         ("the superseded group", |s| _ = seen_by(1, s), Leaves),
         ("it has its old list", |s| _ = seen_by(1, s).list(&OLD, &[0, 1, 2]), Leaves),
         ("its successor", |s| _ = seen_by(3, s), GoesOn),
+        ("the witness is the learner of a sole voter", |s| with_new_voters(&[3], seen_by(1, s)), Leaves),
+        ("it is a learner beside two voters", |s| with_new_voters(&[3, 4], seen_by(1, s)), IsBlocked),
         ("the successor has no primary", |s| _ = seen_by(1, s).isolate(), Yields),
         ("the successor is doomed", |s| NEW.iter().for_each(|it| seen_by(1, s).position(*it).is_doomed = true), GoesOn),
         ("both are active", |s| _ = undecided(1, &[], s), IsBlocked),
