@@ -141,7 +141,7 @@ const POWER_CUT_BUGS: &[Bug] = &[
 
 const SUPERSEDED_BUGS: &[Bug] = &[
     bug("superseded-group-goes-on", RIVALRY).replace("«rival.lives() && own.yields_to(rival)»", "false"),
-    bug("learner-of-a-sole-voter-is-not-promoted", MEMBERSHIP).replace("«self.learners_of_sole_voter()»", "Vec::new()"),
+    bug("learner-of-a-sole-voter-is-no-witness", RIVALRY).replace("(«has_sole_voter» ||", "false"),
 ];
 
 const RIVALS_BUGS: &[Bug] = &[
