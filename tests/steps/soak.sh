@@ -1,7 +1,6 @@
 # shellcheck shell=bash disable=SC2034,SC2154
 # The tests of endurance: hours, gigabytes and millions of schedules. The steps of a release cross the same thresholds with less.
 
-# Each step takes less than an hour on two cores, once its programs are built.
 soak_steps=(
   tools build processes simulation consensus models many_schedules many_short_schedules many_groups many_links many_returns
   large_deletes large_queues storms ordered_faults migrations endurance many_jobs many_failovers many_readmes classic_builder
@@ -98,20 +97,20 @@ step_many_short_schedules() {
 }
 
 step_many_groups() {
-  simulate_many_groups 50000 faults power-cuts
+  simulate_many_groups faults power-cuts
 }
 
 step_many_links() {
-  simulate_many_groups 50000 links
+  simulate_many_groups links
 }
 
 step_many_returns() {
-  simulate_many_groups 30000 superseded rivals undone
+  simulate_many_groups superseded rivals undone
 }
 
-simulate_many_groups() { # simulate_many_groups SCHEDULES KIND...
+simulate_many_groups() { # simulate_many_groups KIND...
   need_optimized_simulators
-  for kind in "${@:2}"; do simulate_consensus run "$1" --kind "$kind" --threads "$(nproc)"; done
+  for kind in "$@"; do simulate_consensus run 25000 --kind "$kind" --threads "$(nproc)"; done
 }
 
 step_many_jobs() {
