@@ -12,7 +12,7 @@
 //! 4. A learner is dropped if it is dead, or if no node lists it.
 //! 5. If the settings require no quorum, and one of only two voters is stopping, that voter first becomes a learner. The other voter
 //!    is then a quorum by itself, and accepts writes without a pause. When the learner has returned and is fit, it becomes a voter
-//!    again, even if it returns with a new list that rule 3 can't apply yet.
+//!    again, even if it returns with a new list that rule 3 can't apply yet, or another learner is still catching up.
 //!
 //! ```text
 //! voters 0 1 2    lists: 0 has 01234, 1 and 2 have 012    nothing changes
@@ -190,17 +190,23 @@ impl Membership<'_> {
             |node: &NodeId| self.candidates().any(|it| it.voter.node == *node && it.list == self.reports.own.list);
         match self.wanted_list().filter(|list| self.reports.own.list.as_deref() == Some(list)) {
             Some(list) if list.iter().all(|node| present.contains(node) || has_list(node)) => list.to_vec(),
-            _ => present.into_iter().chain(self.learners_of_sole_voter()).collect(),
+            _ => present.into_iter().chain(self.learners_of_sole_voter().map(|learner| learner.node)).collect(),
         }
     }
 
     /// If the group has only one voter, returns the learners that list and reach it, and that it lists and reaches.
-    fn learners_of_sole_voter(&self) -> Vec<NodeId> {
-        let [voter] = self.voters() else { return Vec::new() };
+    fn learners_of_sole_voter(&self) -> impl Iterator<Item = VoterId> {
         let reaches =
             |from: VoterId, to: VoterId| self.reports.report_of(from).is_some_and(|it| it.reached.contains(&to.node));
-        let in_contact = self.learners().filter(|learner| reaches(*learner, *voter) && reaches(*voter, *learner));
-        in_contact.map(|learner| learner.node).collect()
+        self.learners()
+            .filter(move |it| matches!(self.voters(), [voter] if reaches(*it, *voter) && reaches(*voter, *it)))
+    }
+
+    /// Returns the nodes that should be the voters while a node of the goal can't vote yet. A sole voter does not wait for that node
+    /// before it promotes another learner, because its commits are on one disk until then.
+    fn interim_goal(&self) -> Vec<NodeId> {
+        let ready = self.learners_of_sole_voter().filter(|learner| self.may_vote(*learner));
+        self.voters().iter().copied().chain(ready).map(|member| member.node).collect()
     }
 
     /// Whether a learner may become a voter. If the group has only one voter, the learner must also be healthy enough to be a
@@ -244,7 +250,7 @@ impl Membership<'_> {
         if !new.is_empty() {
             return Some(ChangeMembers::AddNodes(new));
         }
-        let wanted = self.voters_of(&self.goal()).or_else(|| self.voters_of(&self.voter_nodes()));
+        let wanted = self.voters_of(&self.goal()).or_else(|| self.voters_of(&self.interim_goal()));
         if let Some(wanted) = wanted.filter(|wanted| *wanted != present) {
             return Some(ChangeMembers::ReplaceAllVoters(wanted));
         }

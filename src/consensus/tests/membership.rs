@@ -57,6 +57,12 @@ fn pair<'a>(scene: &'a mut Scene, voters: &[u32]) -> &'a mut Scene {
     scene.list(&[0, 1], &[0, 1])
 }
 
+/// Node 0 is the only voter, and all nodes list the learners 1 and 2.
+fn growing_from_one(scene: &mut Scene) -> &mut Scene {
+    scene.members.voters = vec![vec![voter(0)]];
+    scene
+}
+
 #[test]
 fn one_of_two_voters_is_a_learner_while_it_is_stopped() {
     let voters = |nodes: &[u32]| Some(ReplaceAllVoters(nodes.iter().copied().map(voter).collect()));
@@ -75,6 +81,9 @@ fn one_of_two_voters_is_a_learner_while_it_is_stopped() {
             |s| pair(s, &[0]).list(&[0, 1], &[0, 1, 2]).unreachable = vec![2],
             voters(&[0, 1]),
         ),
+        ("a new node still catches up", |s| _ = unfit(growing_from_one(s), &[2]), voters(&[0, 1])),
+        ("both learners catch up", |s| _ = unfit(growing_from_one(s), &[1, 2]), None),
+        ("both have caught up", |s| _ = growing_from_one(s), voters(&[0, 1, 2])),
         ("it has dropped the voter", |s| pair(s, &[0]).list(&[1], &[1, 2]).nodes[1].reached = ids(&[2]), None),
     ];
     for (name, change, expected) in rows {
