@@ -43,6 +43,13 @@ fn with_new_voters(nodes: &[u32], scene: &mut Scene) {
     scene.change(&NEW, |report| report.voters = Some(vec![nodes.iter().copied().map(voter).collect()]));
 }
 
+/// Node 3 sees that node 4 was wiped, and has become a learner of the old group.
+fn with_wiped_learner_of_old_voters(nodes: &[u32], scene: &mut Scene) {
+    let position = undecided(3, &[], scene).nodes[1].group;
+    scene.wipe(&[4]).nodes[4].group = position;
+    scene.change(&[1, 2, 4], |report| report.voters = Some(vec![nodes.iter().copied().map(voter).collect()]));
+}
+
 fn react(rule: &mut RivalryRule, awake: Duration, scene: &Scene) -> Reaction {
     match scene.judge(|reports| rule.update(awake, reports)) {
         None => GoesOn,
@@ -70,15 +77,8 @@ fn at_most_one_of_two_groups_goes_on() {
         ("both start, the lower id", |s| _ = undecided(3, &[1, 2, 3, 4], s), Yields),
         ("the rival has no majority", |s| undecided(3, &NEW, s).isolate().unreachable.push(2), GoesOn),
         ("a member without a vote", |s| undecided(1, &OLD, s).nodes[1].voter.identity = 1, Leaves),
-        (
-            "a wiped voter has joined the rival",
-            |s| {
-                let position = undecided(3, &[], s).nodes[1].group;
-                s.wipe(&[4]).nodes[4].group = position;
-                s.nodes[4].voters = s.nodes[1].voters.clone();
-            },
-            IsBlocked,
-        ),
+        ("a wiped voter has joined the rival", |s| with_wiped_learner_of_old_voters(&[0, 1, 2], s), IsBlocked),
+        ("it has joined a sole voter, which will promote it", |s| with_wiped_learner_of_old_voters(&[1], s), Leaves),
     ];
     for (name, change, expected) in rows {
         assert_eq!(react(&mut RivalryRule::default(), Duration::ZERO, &Scene::with(change)), *expected, "{name}");
