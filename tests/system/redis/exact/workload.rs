@@ -1,5 +1,6 @@
 //! The clients of a testbed: random ones for the ordered database, and at each node a writer for HTTP and one for a local
-//! database. A node that runs on a working disk must accept each write of those two, unless it was wiped and is still loading.
+//! database. A node that runs on a working disk must accept each write of those two, unless it replies `LOADING`, as a wiped node
+//! does until it reaches a peer.
 
 use std::collections::BTreeMap;
 use std::io::Write;
@@ -143,15 +144,19 @@ impl LocalWrites {
                 Interface::Redis => write_by_redis(id, &mut connection),
             };
             match written {
-                Err(why) if !why.contains("-LOADING") => {
-                    if before.is_some() && before == uptime() {
-                        self.failures.lock().push(format!("{interface:?} at node {id}: {why}"));
-                    }
+                Err(why) if why.contains("-LOADING") => self.count_answer(id, interface),
+                Ok(()) => self.count_answer(id, interface),
+                Err(why) if before.is_some() && before == uptime() => {
+                    self.failures.lock().push(format!("{interface:?} at node {id}: {why}"));
                 }
-                _ => *self.answered.lock().entry((id, interface)).or_default() += 1,
+                Err(_) => {}
             }
             thread::sleep(think);
         }
+    }
+
+    fn count_answer(&self, id: u32, interface: Interface) {
+        *self.answered.lock().entry((id, interface)).or_default() += 1;
     }
 }
 
