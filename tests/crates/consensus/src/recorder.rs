@@ -19,8 +19,7 @@ use crate::coverage::{self, LOGGED};
 /// Milliseconds since the run began.
 pub(crate) type Millis = u64;
 
-/// The product logs an error with one of these words only if it has a bug, or if a disk has lost or changed synced data. No
-/// simulated disk does that.
+/// An error with one of these words in the product's log shows a bug, unless [a fault explains it](is_explained_by_a_fault).
 const BUG_WORDS: [&str; 2] = ["Raft has stopped", "DAMAGED"];
 
 #[derive(Default)]
@@ -149,6 +148,14 @@ impl Record {
     }
 }
 
+/// Whether this line of the log reports a stop of Raft that a fault of this run has caused. After a failed commit, a node can't sync
+/// the ops of its journal. So it must keep that journal, and can't leave its group before a restart.
+fn is_explained_by_a_fault(line: &str) -> bool {
+    let has_failed_commit = RECORD.with_borrow(|record| record.coverage.contains_key("commit failed"));
+    line.starts_with("Raft has stopped")
+        && (has_rolled_back() || (has_failed_commit && line.contains("the store can't sync")))
+}
+
 /// Installs a panic hook that records panics as violations, because tokio would hide the panics of tasks. Also subscribes to the
 /// product's log, and with `shows_library` to that of `openraft`.
 pub(crate) fn install(shows_library: bool) {
@@ -180,8 +187,7 @@ impl Subscriber for LogReader {
         say(|| format!("logs: {line}"));
         if event.metadata().target().starts_with("causeway") {
             LOGGED.iter().for_each(|(words, situation)| count_if(line.contains(words), situation));
-            let has_raft_failed = has_rolled_back() && line.starts_with("Raft has stopped");
-            if !has_raft_failed && BUG_WORDS.iter().any(|words| line.contains(words)) {
+            if !is_explained_by_a_fault(&line) && BUG_WORDS.iter().any(|words| line.contains(words)) {
                 violate("no-panic", line);
             }
         }
