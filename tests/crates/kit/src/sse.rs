@@ -47,16 +47,26 @@ impl Events {
         Ok(Ok(Self { response, buffer: Vec::new(), looked_at: 0 }))
     }
 
-    /// Returns the next event, which must come in time and have this name.
+    /// Returns the next event, which must come in time and have this name. Skips `cursor` events, unless it expects one.
     pub async fn expect(&mut self, name: &str) -> Event {
-        let event = timeout(HANG_TIMEOUT, self.next()).await.expect("an event in time").unwrap();
+        let event = timeout(HANG_TIMEOUT, self.next_notable(name == "cursor")).await.expect("an event in time");
         let event = event.unwrap_or_else(|| panic!("the end, not {name}"));
         assert_eq!(event.name, name, "{event:?}");
         event
     }
 
     pub async fn expect_end(&mut self) {
-        assert_eq!(timeout(HANG_TIMEOUT, self.next()).await.expect("an end in time").unwrap(), None);
+        assert_eq!(timeout(HANG_TIMEOUT, self.next_notable(false)).await.expect("an end in time"), None);
+    }
+
+    /// An idle watch gets `cursor` events, so a slow machine can put one before any other event.
+    async fn next_notable(&mut self, wants_cursor: bool) -> Option<Event> {
+        while let Some(event) = self.next().await.unwrap() {
+            if wants_cursor || event.name != "cursor" {
+                return Some(event);
+            }
+        }
+        None
     }
 
     /// Returns the next event, or `None` at the end of the stream. An event without an empty line after it is ignored.
