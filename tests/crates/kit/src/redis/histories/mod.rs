@@ -26,7 +26,7 @@ pub use self::busy_script::freeze_with_waiting_script;
 pub use self::random_clients::RandomClients;
 use self::wire::{KeyNames, Request};
 use crate::redis::client::Client;
-use crate::{HANG_TIMEOUT, until};
+use crate::{HANG_TIMEOUT, until, until_done};
 
 /// A reply can wait for a whole fault, which lasts until the other nodes have made progress, and then for the recovery. A test
 /// allows each of these its own [`HANG_TIMEOUT`].
@@ -126,8 +126,7 @@ impl Histories {
     pub async fn until_more(&self, writes: usize, ports: &[u16]) {
         let count = |port: &u16| self.acknowledged(*port);
         for (port, before) in ports.iter().zip(Vec::from_iter(ports.iter().map(count))) {
-            let describe = async || format!("port {port} has acknowledged {} writes", count(port) - before);
-            until(async || (count(port) >= before + writes).then_some(()), describe).await;
+            until_done(async || (port, count(port) - before), |(_, more)| *more >= writes).await;
         }
     }
 
