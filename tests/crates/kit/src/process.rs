@@ -303,7 +303,12 @@ impl Process {
     /// Sends SIGTERM and waits for the exit.
     pub async fn terminate(mut self) -> ExitStatus {
         self.signal(Signal::TERM);
-        self.ended().await
+        let status = self.ended().await;
+        if !status.success() {
+            // The log is gone when the caller's assertion fails.
+            eprintln!("{}", self.log_of_this_start());
+        }
+        status
     }
 
     pub fn log_of_this_start(&self) -> String {
