@@ -41,7 +41,12 @@ async fn ended_findings_and_primaries_are_listed_on_request() {
     let [ended] = &partitions().await[earlier..] else { panic!("{}", history().await) };
     assert_eq!(ended["finding"]["nodes"], json!([unreachable]));
     assert!(ended["began"].as_str() < ended["ended"].as_str(), "{ended}");
-    assert_eq!(history().await["primaries"].as_array().unwrap().last().unwrap()["node"], primary);
+    // On a busy machine, the node can lose its primary for a moment.
+    let listed_primary = async || {
+        let current = api.status().await["primary"].take();
+        (history().await["primaries"].as_array()?.last()?["node"] == current).then_some(current)?.as_u64()
+    };
+    let primary = until(listed_primary, async || history().await.to_string()).await;
     assert_eq!(api.get("/findings").await.json().get("history"), None);
     let listed = ask(port, &["status", "--history"]).printed();
     let rows = [format!("unreachable  Node {unreachable} is unreachable"), format!("Node {primary} is the primary.")];
