@@ -7,7 +7,7 @@ use std::sync::Barrier;
 use std::thread;
 
 use causeway_testkit::redis::{Client, RedisNode, number, with_port};
-use causeway_testkit::{Cluster, Launch, free_port, sized};
+use causeway_testkit::{Cluster, Launch, free_port, sized, turn_for_load};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -84,6 +84,7 @@ fn check_changes_of_strings(ports: &[u16], rounds: usize) {
 }
 
 async fn check_races(size: u32, with_ports: u32) {
+    let _turn = turn_for_load().await;
     let (_cluster, ports) = start(size, with_ports).await;
     let rounds = sized(20, 100);
     check_locks(&ports, rounds);
@@ -108,6 +109,7 @@ async fn five_nodes_lose_no_update() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn nodes_without_a_redis_port_are_not_needed_for_the_order() {
+    let _turn = turn_for_load().await;
     let (mut cluster, ports) = start(4, 2).await;
     check_locks(&ports, 10);
     cluster.api(3).until_status(|status| status["keys"] == 10).await;

@@ -11,7 +11,7 @@ use std::thread;
 use causeway_testkit::redis::ordered::{ALL, ORDERED, OrderedNodes};
 use causeway_testkit::redis::{Client, RedisNode, assert_error, encode};
 use causeway_testkit::tokens::{self, issue};
-use causeway_testkit::until;
+use causeway_testkit::{turn_for_load, until};
 use rustix::process::Signal;
 use serde_json::json;
 use tempfile::NamedTempFile;
@@ -19,6 +19,7 @@ use tempfile::NamedTempFile;
 #[tokio::test]
 async fn ids_locks_pops_and_watches_are_exact_at_all_nodes() {
     const ROUNDS: usize = 30;
+    let _turn = turn_for_load().await;
     let nodes = OrderedNodes::start(&[ALL]).await;
     nodes.follower().call_in_batches("RPUSH jobs", (1..=6 * ROUNDS).map(|job| job.to_string()));
     nodes.follower().call("SET watched 0; WAIT 2 0");

@@ -112,6 +112,15 @@ pub async fn until_done<T: Debug + PartialEq>(observe: impl AsyncFn() -> T, is_d
     until_within(WORK_TIMEOUT, has_ended, async || format!("the work does not end: {:?}", observe().await)).await;
 }
 
+/// Waits until no other test of this process runs a heavy load. Hold the guard for the whole test.
+///
+/// On a busy machine, several such loads starve each other's nodes beyond the timeouts of Raft. The nodes then change their primary,
+/// and close connections.
+pub async fn turn_for_load() -> tokio::sync::MutexGuard<'static, ()> {
+    static TURN: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
+    TURN.lock().await
+}
+
 pub fn free_ports<const N: usize>() -> [u16; N] {
     std::array::from_fn(|_| free_port())
 }

@@ -3,7 +3,7 @@
 use causeway_testkit::redis::histories::{Histories, RandomClients};
 use causeway_testkit::redis::ordered::until_primary_among;
 use causeway_testkit::redis::{Client, default_cluster};
-use causeway_testkit::{Api, Cluster, Launch, Random, until_answers};
+use causeway_testkit::{Api, Cluster, Launch, Random, turn_for_load, until_answers};
 use serde_json::json;
 use tempfile::TempDir;
 
@@ -25,6 +25,7 @@ async fn expect_undisturbed(cluster: &Cluster, histories: &Histories, ports: &[u
 
 #[tokio::test(flavor = "multi_thread")]
 async fn node_without_a_link_to_the_primary_relays_its_writes() {
+    let _turn = turn_for_load().await;
     let (mut cluster, ports) = default_cluster(&[]).await;
     let primary = until_primary_among(&cluster, &[0, 1, 2]).await;
     let distant = (primary + 1) % 3;
@@ -57,6 +58,7 @@ async fn node_without_a_link_to_the_primary_relays_its_writes() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn rolling_restart_of_two_nodes_repeats_no_id() {
+    let _turn = turn_for_load().await;
     let (mut cluster, ports) = start(2, 2).await;
     let histories = Histories::default();
     let clients = RandomClients::start(&histories, &ports, Random::seed("two nodes"));

@@ -4,11 +4,12 @@ use std::thread;
 
 use causeway_testkit::redis::ordered::{ALL, MAJORITY, ORDERED, OrderedNodes, first_reply, until_named};
 use causeway_testkit::redis::{Client, assert_error, encode, start_with_full_disk, with_all, with_port};
-use causeway_testkit::{Launch, free_ports};
+use causeway_testkit::{Launch, free_ports, turn_for_load};
 use serde_json::{Value, json};
 
 #[tokio::test]
 async fn commands_and_replies_of_any_size_run_once() {
+    let _turn = turn_for_load().await;
     let nodes = OrderedNodes::start(&[ALL]).await;
     for node in [nodes.followers[0], nodes.primary] {
         let mut client = nodes.client(node);
@@ -27,6 +28,7 @@ async fn commands_and_replies_of_any_size_run_once() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn pipeline_with_large_replies_is_not_sent_again_for_each() {
+    let _turn = turn_for_load().await;
     let nodes = OrderedNodes::linked(&[ALL]).await;
     let link = &nodes.cluster.links[&(nodes.followers[0], nodes.primary)];
     let (mut client, key, value) = (nodes.follower(), "k".repeat(900), "v".repeat(250 << 10));
@@ -60,6 +62,7 @@ async fn follower_with_a_full_disk_takes_no_job() {
 
 #[tokio::test]
 async fn refusals_and_long_commands_keep_their_place_in_a_pipeline() {
+    let _turn = turn_for_load().await;
     let settings = [ALL, ("CAUSEWAY_MAX_ENTRIES", "100"), ("CAUSEWAY_MAX_VALUE_BYTES", "1024")];
     let nodes = OrderedNodes::start(&settings).await;
     let mut client = nodes.follower();

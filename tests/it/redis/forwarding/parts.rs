@@ -6,7 +6,7 @@ use std::thread;
 
 use causeway_testkit::redis::ordered::{MAJORITY, ORDERED, OrderedNodes};
 use causeway_testkit::redis::{Client, RedisNode, encode, with_all, with_port};
-use causeway_testkit::{Launch, free_ports, until};
+use causeway_testkit::{Launch, free_ports, turn_for_load, until};
 use itertools::Itertools;
 use serde_json::json;
 
@@ -38,6 +38,7 @@ fn assert_flush_is_whole(mut flushing: Client, mut counting: Client) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn flush_is_whole_in_a_group() {
+    let _turn = turn_for_load().await;
     let nodes = OrderedNodes::start(&[ORDERED, MAJORITY, SMALL_OPS]).await;
     assert_flush_is_whole(nodes.follower(), nodes.client(nodes.primary));
 }
@@ -59,6 +60,7 @@ async fn flush_is_whole_at_a_node_that_writes_without_quorum() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn pipelines_and_pops_outlast_a_long_flush_at_a_single_node() {
+    let _turn = turn_for_load().await;
     let node = RedisNode::start(&[ORDERED, ("CAUSEWAY_MAX_ENTRIES", "2")]).await;
     let [mut flushing, mut worker, mut producer] = [(); 3].map(|()| node.client());
     flushing.call(&(0..2_000).map(|key| format!("SET m{key} v")).join("; "));

@@ -5,7 +5,7 @@ use std::net::Shutdown;
 use causeway_replication::{CALL, GROUP_CALL};
 use causeway_testkit::redis::ordered::OrderedNodes;
 use causeway_testkit::redis::{Client, encode};
-use causeway_testkit::until;
+use causeway_testkit::{turn_for_load, until};
 use serde_json::json;
 
 use crate::redis::blocking::waiters;
@@ -44,6 +44,7 @@ async fn declined_write_ends_with_its_client() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn queued_write_is_dropped_only_if_its_client_gives_up() {
+    let _turn = turn_for_load().await;
     let nodes = OrderedNodes::linked(&[FIRST_DATABASE]).await;
     let link = &nodes.cluster.links[&(nodes.followers[0], nodes.primary)];
     let mut observer = nodes.follower();
