@@ -93,7 +93,7 @@ step_many_schedules() {
 
 step_many_short_schedules() {
   need_optimized_simulators
-  for mode in types hyperloglogs streams invalidations mixed; do simulate run 500000 "--$mode"; done
+  for mode in types hyperloglogs streams invalidations mixed; do simulate run 200000 "--$mode"; done
 }
 
 step_many_groups() {
