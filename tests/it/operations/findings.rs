@@ -178,7 +178,7 @@ async fn peer_that_fails_and_keeps_restarting_is_named() {
         node.api.until_peer(1, |peer| peer["up_to_date"] == true).await;
     };
     until_peer_answers().await;
-    fs::remove_dir_all(failing.data_dir(1)).unwrap();
+    failing.delete_data_in_use(1).await;
     assert_eq!(node.api.until_finding_at("read-only", &[1]).await["severity"], "critical");
     for restart in 1..=3 {
         assert!(node.api.findings().await.iter().all(|finding| finding["kind"] != "restarts"), "before {restart}");

@@ -140,6 +140,12 @@ impl Launch {
         self.directory.join("causeway-data").join(id.to_string())
     }
 
+    /// Deletes the data directory of a node that runs. Tries again if the node has created a file meanwhile.
+    pub async fn delete_data_in_use(&self, id: u32) {
+        let data = self.data_dir(id);
+        until(async || fs::remove_dir_all(&data).ok(), async || format!("{:?}", fs::remove_dir_all(&data))).await;
+    }
+
     /// Starts the node without waiting for it.
     pub fn start(&self) -> Process {
         fs::create_dir_all(&self.directory).unwrap();

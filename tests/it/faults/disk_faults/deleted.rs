@@ -1,6 +1,5 @@
 //! Another program takes the data directory, or a part of it, away from a running node.
 
-use std::fs;
 use std::path::Path;
 use std::process::Command;
 
@@ -51,7 +50,7 @@ async fn node_without_its_directory_gives_a_backup() {
     let (launch, node) = start().await;
     let large = "v".repeat(100_000);
     node.api.set("large", &large).await;
-    fs::remove_dir_all(launch.data_dir(0)).unwrap();
+    launch.delete_data_in_use(0).await;
     until(async || (!node.api.is_ready().await).then_some(()), async || node.log()).await;
     let backup = launch.directory.join("backup");
     back_up(launch.port, &backup);
