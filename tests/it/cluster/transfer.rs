@@ -179,7 +179,7 @@ async fn bytes_expiries_and_counters_of_both_sides_are_merged() {
         node.api.until_trimmed(SHORT_LOG_BYTES).await;
     }
     cluster.heal();
-    receiver.until_metric("causeway_state_transfer_adoptions_total", |transfers| transfers > 0.0).await;
+    receiver.until_state_received().await;
     cluster.until_converged().await;
     cluster.restart(2).await;
 

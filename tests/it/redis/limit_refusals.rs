@@ -164,9 +164,8 @@ async fn push_follows_a_raised_limit_and_a_peer_without_it_gets_a_state_transfer
     assert_eq!(Client::connect(ports[0]).script(script), 1);
     Client::connect(ports[0]).call("SET after 1");
     expect_everywhere(&cluster, ports, "DBSIZE; STRLEN 140", json!([141, 1_000_000])).await;
-    let transfers = "causeway_state_transfer_adoptions_total";
-    cluster.api(2).until_metric(transfers, |count| count > 0.0).await;
-    assert_eq!(cluster.api(1).metric(transfers).await, Some(0.0));
+    cluster.api(2).until_state_received().await;
+    assert_eq!(cluster.api(1).metric("causeway_state_transfer_adoptions_total").await, Some(0.0));
 }
 
 /// The default limits admit what caches bring.

@@ -35,7 +35,7 @@ async fn small_node_gets_a_write_that_does_not_fit_by_a_state_transfer() {
 
     assert_eq!(push(&mut large, 36), 1);
     expect_everywhere(&cluster, ports, "LLEN list", json!([71])).await;
-    cluster.api(2).until_metric(TRANSFERS, |count| count > 0.0).await;
+    cluster.api(2).until_state_received().await;
     assert_eq!(cluster.api(1).metric(TRANSFERS).await, Some(0.0));
 }
 

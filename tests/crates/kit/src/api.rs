@@ -155,6 +155,16 @@ impl Api {
         until(shows, async || format!("{series} on {} is {:?}", self.base, self.metric(series).await)).await;
     }
 
+    /// Waits until a state transfer to this node has completed, for as long as more bytes arrive.
+    pub async fn until_state_received(&self) {
+        let progress = async || {
+            let metrics = self.get("/metrics").await.body;
+            ["causeway_state_transfer_adoptions_total", "causeway_state_transfer_received_bytes_total"]
+                .map(|series| reading(&metrics, series))
+        };
+        until_done(progress, |[transfers, _]| *transfers > Some(0.0)).await;
+    }
+
     /// Waits until the node has trimmed its log to about `max_bytes`, so that the log no longer has old writes.
     pub async fn until_trimmed(&self, max_bytes: u64) {
         /// The last commit may pass the end of its file. It has a push of 1 MiB, and one more value.

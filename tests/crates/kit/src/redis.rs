@@ -37,7 +37,7 @@ use crate::cluster::Cluster;
 use crate::command::{back_up, restore};
 use crate::process::{Launch, Process};
 use crate::tokens::{self, Issued};
-use crate::{Api, WORK_TIMEOUT, free_port, free_ports, send_ok, until, until_within};
+use crate::{Api, free_port, free_ports, send_ok, until};
 
 /// The smallest size that a log may be limited to, which [`heal_by_state_transfer`] exceeds.
 pub const SHORT_LOG_BYTES: u64 = 4 << 20;
@@ -176,9 +176,7 @@ pub async fn heal_by_state_transfer(cluster: &Cluster) {
         node.api.until_trimmed(SHORT_LOG_BYTES).await;
     }
     cluster.heal();
-    let has_adopted =
-        async || cluster.api(2).metric("causeway_state_transfer_adoptions_total").await.filter(|count| *count > 0.0);
-    until_within(WORK_TIMEOUT, has_adopted, async || "node 2 has received no state".into()).await;
+    cluster.api(2).until_state_received().await;
 }
 
 /// Writes more than [`SHORT_LOG_BYTES`] to one key, and waits until a second node has each write.
