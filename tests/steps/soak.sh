@@ -3,8 +3,8 @@
 
 soak_steps=(
   tools build processes simulation consensus models many_schedules many_short_schedules many_groups many_links many_returns
-  large_deletes large_queues storms ordered_faults migrations endurance many_jobs many_failovers many_readmes classic_builder
-  install_from_git hour churn
+  many_rivals large_deletes large_queues storms ordered_faults migrations endurance many_jobs many_failovers many_readmes
+  classic_builder install_from_git hour churn
 )
 
 # The tests of endurance that have their own step. The step `endurance` takes all others.
@@ -105,7 +105,11 @@ step_many_links() {
 }
 
 step_many_returns() {
-  simulate_many_groups superseded rivals undone
+  simulate_many_groups superseded undone
+}
+
+step_many_rivals() {
+  simulate_many_groups rivals
 }
 
 simulate_many_groups() { # simulate_many_groups KIND...
