@@ -200,7 +200,12 @@ impl Cluster {
     fn operate(&mut self, node: usize) {
         let machine = &mut self.machines[node];
         machine.finish_stop();
-        let Some(starts_at) = machine.starts_at else { return };
+        let Some(starts_at) = machine.starts_at else {
+            // The operator retires a node without a drain, so writes that only its disk has are lost. During its clean stop, the node
+            // can still become the only voter, and accept such writes.
+            self.history.lock().is_uncovered |= machine.only_voter() == Some(node);
+            return;
+        };
         let configuration = machine.present_configuration();
         match &machine.running {
             Some(running) if running.process.views.borrow().read_only && machine.disk.fault().is_none() => {

@@ -60,8 +60,6 @@ impl Cluster {
             Action::ListAgain { removed } => self.configure(node, removed),
             Action::Retire => {
                 machine.starts_at = None;
-                // The operator does not drain the node, so writes that only its disk has are lost.
-                self.history.lock().is_uncovered |= machine.only_voter() == Some(node);
                 if fastrand::bool() {
                     machine.stop(0)
                 } else {

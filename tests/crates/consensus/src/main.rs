@@ -28,8 +28,8 @@
 //! The simulation decides from its own faults, calls and disks which promises apply:
 //!
 //! - `linearizable` skips the keys of a batch that ran without a quorum, or before the last node had the setting. Like `one-line`,
-//!   it skips a whole schedule that rolls a directory back, or that loses or removes most nodes at once. Such a cluster must still
-//!   recover and converge.
+//!   it skips a whole schedule that rolls a directory back, removes the only voter, or loses or removes most nodes at once. Such a
+//!   cluster must still recover and converge.
 //! - After a directory is rolled back, `durable` is not checked, and Raft may end at a node. The operator then removes that
 //!   node's journal.
 //! - `no-doubt` is not checked while the members change, and while a replica is busy or its store stalls.
