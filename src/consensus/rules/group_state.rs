@@ -21,7 +21,7 @@
 //! and the node has caught up once, no network fault makes it reject a write, or delay a write for ever.
 //!
 //! Only the time in which the process runs counts, because a process that was paused has heard from no primary even if the group is
-//! healthy. If no quorum is required, the time in which the node's disk hangs does not count either.
+//! healthy. If no quorum is required, the time in which the journal of a group's member hangs does not count either.
 
 use std::time::Duration;
 

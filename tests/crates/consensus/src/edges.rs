@@ -13,6 +13,7 @@ use causeway_protocol::causality::WallMs;
 
 use crate::cluster::Cluster;
 use crate::commands;
+use crate::disk::DiskFault;
 use crate::network::LinkFault;
 use crate::owner::EPOCH_MS;
 use crate::process::Process;
@@ -40,9 +41,9 @@ pub(crate) struct Edges {
     pub(crate) removed_for_a_while: NodeSet,
     /// For each pair of nodes, the last time at which one of them could not call the other.
     last_parted: [[Millis; MACHINES]; MACHINES],
-    /// The last time at which there was a group, and no link was cut.
-    last_without_cuts: Millis,
-    /// The last time at which lost pushes may have made a node overdue.
+    /// The last time at which there was a group, no link was cut, and no store stalled.
+    last_undisturbed: Millis,
+    /// The last time at which lost pushes or a stalled store may have made a node overdue.
     last_overdue: Millis,
 }
 
@@ -81,7 +82,7 @@ impl Cluster {
             }
         }
         self.record_lost_group(&self.edges.last_parted);
-        self.record_lost_pushes();
+        self.record_withheld_ops();
         let mut history = self.history.lock();
         let is_in_touch = |parted: Millis| now >= parted.max(self.edges.last_overdue) + IN_TOUCH_AFTER_MS;
         history.in_touch =
@@ -93,12 +94,16 @@ impl Cluster {
             && self.edges.restarted.len() <= self.list.len() / 2;
     }
 
-    fn record_lost_pushes(&mut self) {
+    /// Records whether a node may be overdue, because its pushes are lost or its store can't commit them. A member of a group
+    /// notices a hung disk by its journal, and does not count that time.
+    fn record_withheld_ops(&mut self) {
         let cuts = self.network.cuts.lock();
-        if cuts.is_empty() && self.is_formed {
-            self.edges.last_without_cuts = now();
-        } else if cuts.iter().any(|cut| cut.fault == LinkFault::Pushes)
-            && now() >= self.edges.last_without_cuts + OVERDUE_MS
+        let has_disk = |fault| self.machines.iter().any(|machine| machine.disk.fault() == Some(fault));
+        let is_stalled = has_disk(DiskFault::StoreStalled) || (!self.is_formed && has_disk(DiskFault::Hung));
+        if cuts.is_empty() && !is_stalled && self.is_formed {
+            self.edges.last_undisturbed = now();
+        } else if (is_stalled || cuts.iter().any(|cut| cut.fault == LinkFault::Pushes))
+            && now() >= self.edges.last_undisturbed + OVERDUE_MS
         {
             self.edges.last_overdue = now();
         }
