@@ -131,6 +131,7 @@ impl Cluster {
         for node in NodeSet::ALL.without(history.with_majority).iter() {
             // A node that returns may still be partitioned before it has a primary. Its first answer ends this time.
             history.without_majority_until[node] = now() + PRIMARY_WITHIN_MS;
+            history.last_without_majority[node] = now();
         }
         if state.in_majority.len() == 0 || self.list.len() == 1 {
             state.probing_since = None;

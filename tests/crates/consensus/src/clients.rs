@@ -36,7 +36,7 @@ pub(crate) async fn write(process: Arc<Process>, kind: ClientKind) {
     let submitted = submit(&process, &request, is_impatient).await;
     process.history.lock().waiting_since.remove(&request.number);
     match submitted {
-        (BatchOutcome::Ran(replies), route, _) => {
+        (BatchOutcome::Ran(replies), route, sent) => {
             take_replies(&process, &request, commands::number_in(&replies.bytes));
             let mut history = process.history.lock();
             history.requests[request.number].is_answered = true;
@@ -46,7 +46,8 @@ pub(crate) async fn write(process: Arc<Process>, kind: ClientKind) {
                 if request.is_large {
                     history.last_answer[process.node] = now();
                 }
-                if history.with_majority.has(process.node) {
+                // The answer to an earlier write does not show that the node has a primary again.
+                if history.with_majority.has(process.node) && sent > history.last_without_majority[process.node] {
                     history.without_majority_until[process.node] =
                         history.without_majority_until[process.node].min(now());
                 }

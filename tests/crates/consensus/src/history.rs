@@ -78,6 +78,8 @@ pub(crate) struct History {
     pub(crate) last_success: [Millis; MACHINES],
     /// For each node, until when it does not count as [with the majority](crate::availability).
     pub(crate) without_majority_until: [Millis; MACHINES],
+    /// For each node, the last time at which a fault kept it from the majority.
+    pub(crate) last_without_majority: [Millis; MACHINES],
     /// The nodes that are with the majority at present.
     pub(crate) with_majority: NodeSet,
     /// The nodes that were removed, and have been started again.

@@ -17,7 +17,7 @@ use tokio::time::timeout;
 
 use crate::cluster::ROUND_MS;
 use crate::process::Process;
-use crate::recorder::{Millis, count, count_if, now, sleep, sleep_until};
+use crate::recorder::{Millis, count, count_if, now, say, sleep, sleep_until};
 use crate::schedule::{MACHINES, NodeSet};
 
 /// A link that loses large packets loses each message of more bytes.
@@ -176,6 +176,7 @@ impl Network {
         let (arrival, receiver) = match (self.outcome(request), listener) {
             (MessageOutcome::Arrives(arrival), Some(receiver)) => (arrival, receiver),
             (outcome, _) => {
+                say(|| format!("can't deliver {} bytes to node{}", request.bytes, request.to));
                 sleep(if matches!(outcome, MessageOutcome::Lost) { (limit.as_millis() as u64).min(3_000) } else { 1 })
                     .await;
                 // Only a caller that has failed to connect knows that nothing has arrived.
