@@ -43,8 +43,8 @@ pub(crate) struct Edges {
     last_parted: [[Millis; MACHINES]; MACHINES],
     /// The last time at which there was a group, no link was cut, and no store stalled.
     last_undisturbed: Millis,
-    /// The last time at which lost pushes or a stalled store may have made a node overdue.
-    last_overdue: Millis,
+    /// For each node, the last time at which lost pushes or its stalled store may have made it overdue.
+    last_overdue: [Millis; MACHINES],
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -84,9 +84,11 @@ impl Cluster {
         self.record_lost_group(&self.edges.last_parted);
         self.record_withheld_ops();
         let mut history = self.history.lock();
-        let is_in_touch = |parted: Millis| now >= parted.max(self.edges.last_overdue) + IN_TOUCH_AFTER_MS;
-        history.in_touch =
-            self.edges.last_parted.map(|parted| (0..MACHINES).filter(|peer| is_in_touch(parted[*peer])).collect());
+        let Edges { last_parted, last_overdue, .. } = &self.edges;
+        let is_in_touch = |node: usize, peer: usize| {
+            now >= last_parted[node][peer].max(last_overdue[node]).max(last_overdue[peer]) + IN_TOUCH_AFTER_MS
+        };
+        history.in_touch = std::array::from_fn(|node| (0..MACHINES).filter(|peer| is_in_touch(node, *peer)).collect());
         history.owes_right_time = !self.settings.has_rough_clocks
             && !self.edges.has_early_fault
             && self.settings.first_list == self.settings.last_list
@@ -94,18 +96,17 @@ impl Cluster {
             && self.edges.restarted.len() <= self.list.len() / 2;
     }
 
-    /// Records whether a node may be overdue, because its pushes are lost or its store can't commit them. A member of a group
-    /// notices a hung disk by its journal, and does not count that time.
+    /// Records which nodes may be overdue, because pushes are lost or the node's store can't commit them.
     fn record_withheld_ops(&mut self) {
         let cuts = self.network.cuts.lock();
-        let has_disk = |fault| self.machines.iter().any(|machine| machine.disk.fault() == Some(fault));
-        let is_stalled = has_disk(DiskFault::StoreStalled) || (!self.is_formed && has_disk(DiskFault::Hung));
-        if cuts.is_empty() && !is_stalled && self.is_formed {
+        let is_stalled = |node: &usize| self.machines[*node].disk.fault() == Some(DiskFault::StoreStalled);
+        let stalled: NodeSet = (0..MACHINES).filter(is_stalled).collect();
+        if cuts.is_empty() && stalled.len() == 0 && self.is_formed {
             self.edges.last_undisturbed = now();
-        } else if (is_stalled || cuts.iter().any(|cut| cut.fault == LinkFault::Pushes))
-            && now() >= self.edges.last_undisturbed + OVERDUE_MS
-        {
-            self.edges.last_overdue = now();
+        } else if now() >= self.edges.last_undisturbed + OVERDUE_MS {
+            let loses_pushes = cuts.iter().any(|cut| cut.fault == LinkFault::Pushes);
+            let overdue = if loses_pushes { NodeSet::ALL } else { stalled };
+            overdue.iter().for_each(|node| self.edges.last_overdue[node] = now());
         }
     }
 
