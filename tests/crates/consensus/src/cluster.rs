@@ -198,14 +198,13 @@ impl Cluster {
 
     /// Starts a machine's process when it is due, and restarts one that is read-only, has other settings, or has no Raft any more.
     fn operate(&mut self, node: usize) {
+        if self.machines[node].starts_at.is_none() && self.machines[node].running.is_some() {
+            // During its clean stop, a retired node can still become the only voter.
+            self.record_retirement(node);
+        }
         let machine = &mut self.machines[node];
         machine.finish_stop();
-        let Some(starts_at) = machine.starts_at else {
-            // The operator retires a node without a drain, so writes that only its disk has are lost. During its clean stop, the node
-            // can still become the only voter, and accept such writes.
-            self.history.lock().is_uncovered |= machine.only_voter() == Some(node);
-            return;
-        };
+        let Some(starts_at) = machine.starts_at else { return };
         let configuration = machine.present_configuration();
         match &machine.running {
             Some(running) if running.process.views.borrow().read_only && machine.disk.fault().is_none() => {
@@ -224,6 +223,11 @@ impl Cluster {
             }),
             _ => {}
         }
+    }
+
+    /// The operator retires a node without a drain. If it is the only voter, the writes that only its disk has are lost.
+    pub(crate) fn record_retirement(&self, node: usize) {
+        self.history.lock().is_uncovered |= self.machines[node].only_voter() == Some(node);
     }
 
     /// Returns the id of a node's group, if the voters in the node's journal include the node itself and equal the operator's list.

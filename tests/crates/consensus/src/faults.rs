@@ -65,6 +65,7 @@ impl Cluster {
                 } else {
                     machine.crash(0)
                 }
+                self.record_retirement(node);
                 self.begin_change();
             }
             Action::RollBack => {
