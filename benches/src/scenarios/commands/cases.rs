@@ -8,13 +8,15 @@ const JOBS: &str = "local jobs = {} for i = 1, ARGV[1] / 200 + 1 do \
     jobs[i] = {id = i, name = 'job-' .. i, tags = {'mail', 'high'}, delay = i + 0.5} end";
 
 /// The scripts that cases name. A script may use a later one.
-const SCRIPTS: [(&str, &str); 7] = [
+const SCRIPTS: [(&str, &str); 8] = [
     ("{get}", "return redis.call('GET', KEYS[1])"),
     (
         "{100 LREM}",
         "local n = 0 for i = 1, 100 do n = n + \
          redis.call('LREM', KEYS[1], 1, string.format('m%07d', ARGV[1] / 40 + i)) end return n",
     ),
+    // A payload is binary, and each server has its own format.
+    ("{RESTORE}", "return redis.call('RESTORE', KEYS[2], 0, redis.call('DUMP', KEYS[1]))"),
     ("{cjson.encode}", "{jobs} local n for i = 1, 10 do n = #cjson.encode(jobs) end return n"),
     ("{cjson.decode}", "{jobs} local s, n = cjson.encode(jobs) for i = 1, 10 do n = #cjson.decode(s) end return n"),
     ("{cmsgpack.pack}", "{jobs} local n for i = 1, 10 do n = #cmsgpack.pack(jobs) end return n"),
@@ -81,6 +83,11 @@ impl CommandCase {
 
     pub(super) fn begins_with(&self, command: &str) -> bool {
         self.name.split(' ').next().is_some_and(|first| first.eq_ignore_ascii_case(command))
+    }
+
+    /// Whether the case begins with `command`, or runs the script that is named after it.
+    pub(super) fn measures(&self, command: &str) -> bool {
+        self.begins_with(command) || self.uses(&format!("{{{}}}", command.to_uppercase()))
     }
 
     pub(super) fn uses(&self, key: &str) -> bool {

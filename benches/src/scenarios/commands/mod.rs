@@ -56,7 +56,7 @@ pub(super) fn run(bench: &Bench) {
 
 fn check_coverage(cases: &[CommandCase], node: RespServer) {
     let mut names = strings(&node.connect().call("COMMAND LIST"));
-    names.retain(|name| !cases.iter().any(|case| case.begins_with(name)));
+    names.retain(|name| !cases.iter().any(|case| case.measures(name)));
     assert!(names.is_empty(), "cases.txt has no case for {}", names.join(", "));
 }
 
