@@ -92,10 +92,10 @@ pub enum Input {
     Synced(SyncedOps),
     /// The free space for caches on this node's disk has changed.
     CacheCapacity(CacheCapacity),
-    /// A [search](View::suspect_search) for possibly stale values in caches has found these keys. Like a write or a push, this
+    /// A [search](super::View::suspect_search) for possibly stale values in caches has found these keys. Like a write or a push, this
     /// input may stage ops.
     FoundSuspects(Vec<Key>),
-    /// The [search](View::suspect_search) for these possibly stale values has finished. The caller has already passed all keys that
+    /// The [search](super::View::suspect_search) for these possibly stale values has finished. The caller has already passed all keys that
     /// it found to the replica, as [`Input::FoundSuspects`].
     Searched(Suspects),
     /// A commit failed. Ops appended but not persisted are lost to this process, though a restart may bring them back.
@@ -119,7 +119,7 @@ pub enum Input {
     SlowPush,
     /// An operator has ended the [loading](super::loading).
     EndLoading,
-    /// The caller has generated and stored this cluster id, as [`View::makes_cluster_id`] asked it to.
+    /// The caller has generated and stored this cluster id, as [`View::makes_cluster_id`](super::View::makes_cluster_id) asked it to.
     ClusterId(ClusterId),
     /// Time has passed. The caller must pass this input at the time that [`Replica::due`](super::Replica::due) returns.
     Tick,

@@ -83,7 +83,7 @@ pub struct View {
     pub is_loading: bool,
     /// The node's cluster id. When the replica adopts the id of a peer, its caller must store that id.
     pub cluster_id: Option<ClusterId>,
-    /// Whether the caller of the replica must generate a random cluster id, store it, and then pass it as [`Input::ClusterId`].
+    /// Whether the caller of the replica must generate a random cluster id, store it, and then pass it as [`Input::ClusterId`](super::Input::ClusterId).
     pub makes_cluster_id: bool,
     /// The ops that all peers have, according to their peer states; `None` if that is unknown.
     pub stable_ops: Option<StableOps>,
@@ -91,7 +91,7 @@ pub struct View {
     pub expired_keys: u64,
     /// How many keys of caches this node has [cleaned up](super::invalidation) since the start.
     pub stale_keys: u64,
-    /// How many writes to sessions have become [stale](Siblings::stale) since the start. It counts them when this node applies an
+    /// How many writes to sessions have become [stale](crate::types::Siblings::stale) since the start. It counts them when this node applies an
     /// op, and so misses those that become stale through a state transfer.
     pub stale_writes: u64,
     /// How many pub/sub messages this node has dropped since the start, because they came too late.
