@@ -14,7 +14,6 @@ pub(crate) enum AnswerCheck {
     Unordered,
     Length,
     Success,
-    NodeOnly,
 }
 
 /// A summary of the replies to a pipeline, which may be too large to keep: their first bytes, a count, and hashes.
@@ -77,7 +76,7 @@ impl AnswerDigest {
             AnswerCheck::Same => self.ordered_hash == other.ordered_hash,
             AnswerCheck::Unordered => self.unordered_hash == other.unordered_hash,
             AnswerCheck::Length => self.items == other.items,
-            AnswerCheck::Success | AnswerCheck::NodeOnly => true,
+            AnswerCheck::Success => true,
         }
     }
 }

@@ -36,6 +36,8 @@ pub(super) struct CommandCase {
     pub(super) complexity: fn(f64) -> f64,
     pub(super) check: AnswerCheck,
     pub(super) is_repeatable: bool,
+    pub(super) runs_at_valkey: bool,
+    pub(super) may_fail: bool,
     before: &'static str,
     after: &'static str,
 }
@@ -65,7 +67,16 @@ impl CommandCase {
         };
         let mut parts = rest.split('|').map(str::trim);
         let name = parts.next().unwrap_or_default();
-        let mut case = Self { name, complexity, check: AnswerCheck::Same, is_repeatable: true, before: "", after: "" };
+        let mut case = Self {
+            name,
+            complexity,
+            check: AnswerCheck::Same,
+            is_repeatable: true,
+            runs_at_valkey: true,
+            may_fail: false,
+            before: "",
+            after: "",
+        };
         for option in parts {
             match option.split_once(' ').unwrap_or((option, "")) {
                 ("before", commands) => case.before = commands,
@@ -74,7 +85,8 @@ impl CommandCase {
                 ("unordered", "") => case.check = AnswerCheck::Unordered,
                 ("length", "") => case.check = AnswerCheck::Length,
                 ("success", "") => case.check = AnswerCheck::Success,
-                ("node-only", "") => case.check = AnswerCheck::NodeOnly,
+                ("node-only", "") => case.runs_at_valkey = false,
+                ("may-fail", "") => case.may_fail = true,
                 _ => panic!("{line}: there is no option '{option}'"),
             }
         }

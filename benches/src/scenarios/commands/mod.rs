@@ -21,7 +21,6 @@ use self::cases::CommandCase;
 use self::sample::{Bystanders, CommandSample};
 use self::servers::{ComparedServers, RespServer};
 use self::summary::CaseResult;
-use crate::answers::AnswerCheck;
 use crate::bench::Bench;
 
 /// A case that has run for this long is not repeated, and may leave work in the background.
@@ -79,10 +78,10 @@ fn measure(
         let ours = CommandSample::take(servers.node, &commands, &mut bystanders);
         result.cpu_micros.push(ours.cpu_micros);
         let Ok(answer) = ours.answer else {
-            result.refusal = ours.answer.err().filter(|_| case.check != AnswerCheck::NodeOnly).map(|it| it.to_string());
+            result.refusal = ours.answer.err().filter(|_| !case.may_fail).map(|it| it.to_string());
             break;
         };
-        if case.check != AnswerCheck::NodeOnly {
+        if case.runs_at_valkey {
             let theirs = CommandSample::take(servers.valkey, &commands, &mut Bystanders::default());
             result.valkey_micros.push(theirs.cpu_micros);
             let expected = theirs.answer.expect("Valkey must accept the case");
