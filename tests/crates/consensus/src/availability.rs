@@ -127,8 +127,8 @@ impl Cluster {
             say(|| format!("in a majority: {:?}", state.in_majority));
         }
         let mut history = self.history.lock();
-        history.with_majority = state.in_majority.iter().filter(|node| conditions.reaches_any_primary(*node)).collect();
-        for node in NodeSet::ALL.without(history.with_majority).iter() {
+        let with_majority = state.in_majority.iter().filter(|node| conditions.reaches_any_primary(*node)).collect();
+        for node in NodeSet::ALL.without(with_majority).iter() {
             // A node that returns may still be partitioned before it has a primary. The answer to a new write ends this time.
             history.without_majority_until[node] = now() + PRIMARY_WITHIN_MS;
             history.last_without_majority[node] = now();

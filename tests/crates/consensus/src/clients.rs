@@ -47,7 +47,7 @@ pub(crate) async fn write(process: Arc<Process>, kind: ClientKind) {
                     history.last_answer[process.node] = now();
                 }
                 // The answer to an earlier write does not show that the node has a primary again.
-                if history.with_majority.has(process.node) && sent > history.last_without_majority[process.node] {
+                if sent > history.last_without_majority[process.node] {
                     history.without_majority_until[process.node] =
                         history.without_majority_until[process.node].min(now());
                 }

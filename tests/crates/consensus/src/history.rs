@@ -80,8 +80,6 @@ pub(crate) struct History {
     pub(crate) without_majority_until: [Millis; MACHINES],
     /// For each node, the last time at which a fault kept it from the majority.
     pub(crate) last_without_majority: [Millis; MACHINES],
-    /// The nodes that are with the majority at present.
-    pub(crate) with_majority: NodeSet,
     /// The nodes that were removed, and have been started again.
     pub(crate) returned: NodeSet,
     /// The nodes that must neither reject a write nor run it without a quorum.
