@@ -24,6 +24,13 @@ fn send_at_follower(nodes: &OrderedNodes, commands: &str) -> Client {
     client
 }
 
+async fn until_arrived(observer: &mut Client, command: &str, clients: usize) {
+    let field = format!("cmd={command}");
+    let have_arrived =
+        async || (observer.call("CLIENT LIST").as_str()?.matches(&field).count() == clients).then_some(());
+    until(have_arrived, async || format!("not all {clients} {command} have arrived")).await;
+}
+
 fn half_closed(client: Client) -> Client {
     client.stream.shutdown(Shutdown::Write).unwrap();
     client
@@ -51,17 +58,14 @@ async fn queued_write_is_dropped_only_if_its_client_gives_up() {
     observer.call("RPUSH jobs a b");
     link.hold(GROUP_CALL);
     nodes.cluster.links[&(nodes.followers[0], nodes.followers[1])].hold(GROUP_CALL);
-    // A node has at most 48 bundles in flight. Writes that arrive at different times have one each.
-    let mut earlier = Vec::new();
-    for _ in 0..80 {
-        earlier.push(send_at_follower(&nodes, "INCR n"));
-        let later_ms = observer.time_ms() + 5;
-        observer.until_after(later_ms).await;
-    }
-    until(async || (link.held_requests() >= 48).then_some(()), async || "too few bundles".into()).await;
+    // A node has at most 48 bundles in flight, and each of these writes fills one. Small writes could share a bundle.
+    let increment = format!("EVAL return(redis.call('INCR','n')) 0 {}", "v".repeat(256 << 10));
+    let mut earlier = vec![send_at_follower(&nodes, &increment)];
+    until(async || (link.held_requests() > 0).then_some(()), async || "the first write is not sent".into()).await;
+    earlier.extend((1..60).map(|_| send_at_follower(&nodes, &increment)));
+    until_arrived(&mut observer, "eval", earlier.len()).await;
     let worker = send_at_follower(&nodes, "LPOP jobs");
-    let has_arrived = async || observer.call("CLIENT LIST").as_str()?.find("cmd=lpop");
-    until(has_arrived, async || "the pop has not arrived".into()).await;
+    until_arrived(&mut observer, "lpop", 1).await;
     let mut forgetful = half_closed(send_at_follower(&nodes, "RPUSH jobs c"));
     let timeout_ms = observer.time_ms() + 1_000;
     observer.until_after(timeout_ms).await;
@@ -70,7 +74,7 @@ async fn queued_write_is_dropped_only_if_its_client_gives_up() {
     nodes.cluster.heal();
     assert_eq!(forgetful.last_replies(), [3]);
     assert!(under_way.last_replies()[0].is_u64() && earlier.iter_mut().all(|client| client.reply().is_u64()));
-    assert_eq!(observer.call("INCR n"), 81, "a bundle that is sent again runs once");
+    assert_eq!(observer.call("INCR n"), 61, "a bundle that is sent again runs once");
     assert_eq!(observer.call("LPOP jobs 9"), json!(["a", "b", "c"]));
 }
 
